@@ -73,8 +73,8 @@ fn source_directory(out: &Path) -> PathBuf {
         .into()
 }
 
-/// Acts as the C compiler: passes the probes, then records the directory of Lua's first file and fails, to abort that
-/// build.
+/// Acts as the C compiler. It reports success for the compiler detection calls. At Lua's first source file, it records the
+/// directory and fails, to abort that build.
 fn record_source_directory(record: &Path) -> ExitCode {
     let first = env::args().find_map(|argument| Some(argument.strip_suffix("lapi.c")?.to_owned()));
     let Some(directory) = first else {

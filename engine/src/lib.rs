@@ -47,6 +47,10 @@ pub mod db {
     pub use trilith_redis::archiver::RdbPart;
     pub use trilith_store::archive::{JobConflict as Busy, JobStart as Began};
     pub use trilith_store::db::*;
+    pub use trilith_store::db::{
+        LsmLayout as Anatomy, MemtableInfo as MemtableAnatomy, TableInfo as TableAnatomy,
+        VerifyReport as Verified, WarmRestartStats as WarmStats,
+    };
     pub use trilith_store::ranges::{
         ApplyInput as Applicable, Changes, Counts, Machine, Records, Span as RangeSpan,
     };

@@ -49,7 +49,7 @@ pub fn enter() -> io::Result<NamespaceStatus> {
         .stdin(Stdio::null())
         .stderr(Stdio::inherit())
         .output()?;
-    // Indented, or `tests/all` would count the test twice.
+    // Indent the child's output, or `tests/all` would count the test twice.
     let stdout = String::from_utf8_lossy(&output.stdout);
     stdout.lines().for_each(|line| println!("    {line}"));
     let text = match output.status {

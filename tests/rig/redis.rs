@@ -58,7 +58,7 @@ impl RedisServer {
     fn spawn<A: AsRef<str>>(program: &Path, directory: &Path, arguments: &[A]) -> io::Result<Self> {
         let mut all = vec!["--save", ""];
         all.extend(arguments.iter().map(AsRef::as_ref));
-        Server::start_peer(program, directory, &all).map(Self)
+        Server::start_competitor(program, directory, &all).map(Self)
     }
 }
 

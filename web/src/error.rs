@@ -18,7 +18,7 @@ fn code_of(kind: ErrorKind) -> &'static str {
 
 /// Returns the error's `reason`, for causes that have a specific remedy.
 fn reason_of(error: &Error) -> Option<&'static str> {
-    Some(match error.doing() {
+    Some(match error.operation() {
         operation::BLOCKED => "blocked",
         operation::REJECTED => "refused",
         operation::DELETED => "deleted",

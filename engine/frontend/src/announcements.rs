@@ -11,7 +11,7 @@ use trilith_redis::command::Reply;
 use trilith_session::pubsub::Announcement;
 
 use crate::broadcast::Broadcast;
-use crate::wait::unless;
+use crate::wait::interruptible;
 use crate::{Host, Shared};
 
 const MAX_ANNOUNCEMENT_INTERVAL: Duration = Duration::from_millis(500);
@@ -23,7 +23,7 @@ const RESEND_ALL: Reply = Reply::Int(0);
 pub async fn announce<H: Host>(shared: &Shared<H>, host: &H) {
     let channels = &shared.hub.channels;
     let before = channels.last_announcement();
-    let _turn = shared.announcing.acquire().await;
+    let _turn = shared.announce_lock.acquire().await;
     // Tasks that waited for the lock at the same time share one announcement.
     if channels.last_announcement() == before && !send(shared, host).await {
         channels.reset_announcements();
@@ -76,6 +76,6 @@ pub async fn run<H: Host>(host: H, shared: Arc<Shared<H>>) {
             false => channels.reset_announcements(),
         }
         let changed = poll_fn(|context| channels.poll_announcement(context));
-        unless(changed, shared.sleep(&host, MAX_ANNOUNCEMENT_INTERVAL)).await;
+        interruptible(changed, shared.sleep(&host, MAX_ANNOUNCEMENT_INTERVAL)).await;
     }
 }

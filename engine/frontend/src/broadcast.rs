@@ -13,7 +13,7 @@ use crate::script_state::ScriptKind;
 pub enum Broadcast {
     /// SCRIPT KILL or FUNCTION KILL. A script runs on the leader of its keys, which may not be its client's node.
     Kill(ScriptKind),
-    /// SCRIPT LOAD. Like the variants up to `Host`, it is sent only in standalone mode.
+    /// SCRIPT LOAD. This variant and the following ones through `Host` are sent only in standalone mode.
     LoadScript(Bytes),
     /// SCRIPT FLUSH.
     FlushScripts,

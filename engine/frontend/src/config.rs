@@ -14,7 +14,7 @@ use crate::broadcast::Broadcast;
 use crate::consistency::catch_up_briefly;
 use crate::live_settings::{
     ALIASES, IGNORED, IgnoredSetting, OUTPUT_LIMITS, OutputLimits, PASSWORD, PERCENTILES,
-    Percentiles, SAVE, Setting, TABLE, canonical,
+    Percentiles, SAVE, Setting, TABLE, canonical_name,
 };
 use crate::units::format_size;
 use crate::{Host, Shared, access, eviction, info};
@@ -50,7 +50,7 @@ pub async fn execute<H: Host>(
 }
 
 fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
-    let is_open = shared.hub.access.is_open();
+    let is_open = shared.hub.access.allows_anonymous();
     let password = if is_open { "" } else { HIDDEN_PASSWORD };
     let mut settings = host.fixed_settings(shared);
     for (name, value) in shared.settings.entries() {
@@ -126,9 +126,9 @@ fn parse_changes<'a, H: Host>(
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         let text = String::from_utf8_lossy(value);
         let invalid = |reason: String| set_error(&name, &reason);
-        match canonical(&name) {
+        match canonical_name(&name) {
             PASSWORD if value != HIDDEN_PASSWORD => changes.password = Some(value),
-            PASSWORD if shared.hub.access.is_open() => {
+            PASSWORD if shared.hub.access.allows_anonymous() => {
                 let reason = "(hidden) is the placeholder shown by CONFIG GET, not a password";
                 return Err(set_error(&name, reason));
             }
@@ -241,7 +241,7 @@ pub fn apply_settings<H: Host>(shared: &Shared<H>) {
     let limits = settings.output_limits();
     hub.clients.set_output_limits(limits.normal, limits.pubsub);
     hub.clients.set_memory_limit(settings.clients_memory());
-    let max_keys = settings.size(Setting::TrackingTableMaxKeys);
+    let max_keys = settings.get_usize(Setting::TrackingTableMaxKeys);
     hub.tracked_keys.set_max_keys(max_keys);
     hub.evict_tracked_keys();
     (shared.command_stats).track_latency(settings.get(Setting::LatencyTracking) != 0);

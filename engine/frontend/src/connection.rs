@@ -35,7 +35,7 @@ use super::live_settings::Setting;
 use super::replicas::Handshake;
 use super::scripting::{Caller, Invocation};
 use crate::consistency::Quorums;
-use crate::wait::unless;
+use crate::wait::interruptible;
 use crate::{Host, Shared};
 
 use exec::PendingExec;
@@ -80,7 +80,7 @@ pub struct Connection<H: Host> {
     closing: bool,
     /// Whether some command of the batch was sent while WATCH was in effect.
     has_watched: bool,
-    /// Whether RING FENCE has to wait for the batch.
+    /// Whether the connection is registered as a writer, so that RING FENCE waits for its batch to finish.
     is_writer: bool,
     /// The options that the client has set with REPLCONF.
     handshake: Option<Box<Handshake>>,
@@ -102,8 +102,8 @@ enum ReplySlot<H: Host> {
     Script(Option<CommandId>, Arc<Invocation<H>>),
     /// A reply that is already available.
     Ready(Reply),
-    /// The error for an invalid RESTORE. The batch's next reply is to an EXISTS; if the key exists, that error takes
-    /// precedence.
+    /// The error for a RESTORE with invalid arguments. An EXISTS takes its place in the batch: if the key exists, the
+    /// client gets BUSYKEY instead.
     RestoreError(Option<CommandId>, Reply),
     /// Filled by the batch's next reply, which is to EXEC.
     Transaction(PendingExec<H>),
@@ -234,7 +234,7 @@ impl<H: Host> Connection<H> {
         (self.shared.counters.query_limit_disconnections).fetch_add(1, Relaxed);
     }
 
-    /// Prefetches the keys of a pipeline's next reads. Those after a write run much later, and are prefetched then.
+    /// Prefetches the keys of a pipeline's next reads. Reads that follow a write run much later, and are prefetched then.
     fn prefetch(&self, requests: &Requests) {
         if self.request_index.is_multiple_of(PREFETCH_KEYS)
             && !requests.is_empty()
@@ -256,8 +256,8 @@ impl<H: Host> Connection<H> {
         let settings = &self.shared.settings;
         let is_unauthenticated = self.client.needs_authentication();
         self.reader.limits = RequestLimits {
-            max_arg_bytes: settings.size(Setting::ProtoMaxBulkLen),
-            max_request_bytes: settings.size(Setting::QueryBufferLimit),
+            max_arg_bytes: settings.get_usize(Setting::ProtoMaxBulkLen),
+            max_request_bytes: settings.get_usize(Setting::QueryBufferLimit),
             is_unauthenticated,
         };
         // Parse one request at a time until authentication, because the size limits rise after it.
@@ -286,7 +286,7 @@ impl<H: Host> Connection<H> {
         };
         let expired = H::expire_idle(&mut self.cluster_session);
         let woken = or(self.client.entry.outbox.woken(), expired);
-        unless(woken, received).await.unwrap_or(Ok(()))
+        interruptible(woken, received).await.unwrap_or(Ok(()))
     }
 
     fn flush_counters(&mut self, commands: u64) {

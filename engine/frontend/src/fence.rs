@@ -42,7 +42,7 @@ impl Fence {
 
     /// Admits a writer, which must later call [`leave`](Self::leave). Returns `false` if the fence is up.
     pub fn enter(&self) -> bool {
-        // In this order, either the writer sees the fence or the fence sees the writer.
+        // Increment before checking, so that either the writer sees the fence or the fence sees the writer.
         self.writers.fetch_add(1, SeqCst);
         let is_up = self.is_up();
         if is_up {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use bytes::{Bytes, BytesMut};
 use trilith_cluster::ring::driver::{Client, View};
 use trilith_redis::command::table::unknown_command;
-use trilith_redis::command::{Command, Reply, Session, Task};
+use trilith_redis::command::{Command, Reply, SessionCommand, Task};
 use trilith_redis::resp::ForeignProtocol;
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
@@ -68,7 +68,7 @@ pub trait Host: Platform {
     /// Executes RING and, in cluster mode, CLUSTER, ASKING, READONLY and READWRITE.
     async fn execute_cluster(
         &self,
-        session: Session,
+        session: SessionCommand,
         args: &[Bytes],
         state: &mut Self::ClusterSession,
     ) -> Reply;
@@ -76,7 +76,7 @@ pub trait Host: Platform {
     /// Executes INFO, ROLE and SENTINEL on a Sentinel port.
     async fn execute_sentinel(
         &self,
-        _session: Session,
+        _session: SessionCommand,
         args: &[Bytes],
         _state: &Self::ClusterSession,
         _shared: &Shared<Self>,
@@ -110,7 +110,7 @@ pub trait Host: Platform {
         None
     }
 
-    /// Waits until a resource that an idle connection holds has timed out, and releases it.
+    /// Waits until an idle connection's resource, such as an open backup, has timed out, and releases it.
     async fn expire_idle(_state: &mut Self::ClusterSession) {
         std::future::pending().await
     }

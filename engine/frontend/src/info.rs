@@ -36,7 +36,7 @@ pub async fn render<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -
     let (cluster, process) = (host.cluster_info(), &H::process(shared));
     let samples = &(shared.samples.lock()).record_memory(stats.memory_bytes, &shared.hub);
     let since_reset = |lines| format_lines(shared.baseline.subtract(lines));
-    let totals = since_reset(numbers(counters::totals(shared, stats)));
+    let totals = since_reset(numeric_fields(counters::totals(shared, stats)));
     let all: [(&str, String); 14] = [
         (
             "Server",
@@ -54,7 +54,10 @@ pub async fn render<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -
             "Persistence",
             since_reset(persistence(host.fixed_settings(shared), stats)),
         ),
-        ("Stats", totals + &format_lines(activity(shared, samples))),
+        (
+            "Stats",
+            totals + &format_lines(stats_fields(shared, samples)),
+        ),
         (
             "Replication",
             format_lines(replication::info(shared, host, cluster.replication)),
@@ -71,7 +74,7 @@ pub async fn render<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -
         ),
         (
             "Cluster",
-            since_reset(membership(cluster.cluster, host.mode())),
+            since_reset(cluster_fields(cluster.cluster, host.mode())),
         ),
         ("Store", since_reset(store(stats))),
         ("Keyspace", keyspace(&databases.unwrap_or_default())),
@@ -118,7 +121,7 @@ fn format_lines(lines: InfoFields) -> String {
     lines.into_iter().map(line).collect()
 }
 
-fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> InfoFields {
+fn numeric_fields<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> InfoFields {
     let format = |(name, value): (_, N)| (name, value.to_string());
     fields.into_iter().map(format).collect()
 }
@@ -145,12 +148,12 @@ fn is_requested(sections: &[Bytes], name: &str) -> bool {
 fn clients<H: Host>(shared: &Shared<H>) -> InfoFields {
     let clients = &shared.hub.clients;
     let summary = clients.summary();
-    numbers([
+    numeric_fields([
         ("connected_clients", clients.count()),
-        ("maxclients", shared.settings.size(Setting::MaxClients)),
+        ("maxclients", shared.settings.get_usize(Setting::MaxClients)),
         ("client_recent_max_input_buffer", summary.max_input_bytes),
         ("client_recent_max_output_buffer", summary.max_output_bytes),
-        ("blocked_clients", clients.blocked()),
+        ("blocked_clients", clients.blocked_count()),
         ("tracking_clients", shared.hub.tracked_keys.clients()),
         ("pubsub_clients", summary.subscribers),
         ("watching_clients", summary.watching),
@@ -163,7 +166,7 @@ fn driver_clients<H: Host>(host: &H) -> InfoFields {
     let (blocked, view) = (host.blocked_stats(), host.view());
     let members = view.map.as_ref().map_or(0, |map| map.members.len());
     let peers = members.saturating_sub(1 + view.unreachable.len());
-    numbers([
+    numeric_fields([
         // Each pair of nodes has one connection in each direction.
         ("cluster_connections", 2 * peers),
         ("clients_in_timeout_table", blocked.clients_with_timeout),
@@ -204,8 +207,11 @@ fn memory<H: Host>(
         ("mem_fragmentation_ratio", format!("{ratio:.2}")),
         ("mem_fragmentation_bytes", excess.to_string()),
         ("mem_allocator", process.allocator.into()),
-        ("maxmemory", shared.settings.memory().to_string()),
-        ("maxmemory_human", format_size(shared.settings.memory())),
+        ("maxmemory", shared.settings.memory_budget().to_string()),
+        (
+            "maxmemory_human",
+            format_size(shared.settings.memory_budget()),
+        ),
         ("maxmemory_policy", shared.settings.policy().name().into()),
         ("max_data", shared.settings.max_data().to_string()),
         ("data_bytes", stats.data_bytes.to_string()),
@@ -219,7 +225,7 @@ async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> InfoFields {
     let (cached, cached_bytes) = shared.scripts.cache.size();
     // Scripts and functions share their interpreters.
     let lua_bytes = trilith_lua::memory_bytes();
-    let mut lines = numbers([
+    let mut lines = numeric_fields([
         ("used_memory_lua", lua_bytes),
         ("used_memory_vm_eval", lua_bytes),
         ("used_memory_vm_functions", 0),
@@ -266,7 +272,7 @@ fn persistence(settings: InfoFields, stats: &Stats) -> InfoFields {
 }
 
 /// The fields of the Stats section that are not [`counters`].
-fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
+fn stats_fields<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
     let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
     let commands = shared.counters.commands_per_second.load(Relaxed);
     let [input, output, replicas] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
@@ -282,7 +288,7 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
         ("slowlog_commands_time_ms_max", format!("{longest_ms:.2}")),
         ("slowlog_commands_time_ms_sum", format!("{sum_ms:.2}")),
     ];
-    lines.extend(numbers([
+    lines.extend(numeric_fields([
         ("pubsub_channels", channels.count(Channel)),
         ("pubsub_patterns", channels.count(Pattern)),
         ("pubsubshard_channels", channels.count(ShardChannel)),
@@ -302,7 +308,7 @@ fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> InfoFields {
     lines
 }
 
-fn membership(cluster: InfoFields, mode: Mode) -> InfoFields {
+fn cluster_fields(cluster: InfoFields, mode: Mode) -> InfoFields {
     let is_enabled = u8::from(mode == Mode::Cluster);
     let mut lines = vec![("cluster_enabled", is_enabled.to_string())];
     lines.extend(cluster);

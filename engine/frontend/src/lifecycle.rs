@@ -33,7 +33,7 @@ pub fn attach<H: Host>(shared: &Shared<H>, host: &H) {
 }
 
 /// The periodic work that every server needs. Runs until the server stops.
-pub async fn maintain<H: Host>(host: H, shared: Arc<Shared<H>>) {
+pub async fn run_maintenance<H: Host>(host: H, shared: Arc<Shared<H>>) {
     let sampling = sample(&host, &shared);
     let pinging = replication::keep_alive(&host, &shared);
     zip(tick(&host, &shared), zip(sampling, pinging)).await;

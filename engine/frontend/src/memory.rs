@@ -31,7 +31,7 @@ pub async fn execute<H: Host>(args: &[Bytes], database: u8, shared: &Shared<H>, 
         ("stats", _) => stats(&collect_stats(host).await, shared),
         ("doctor", _) => Reply::Verbatim(diagnosis(
             &collect_stats(host).await,
-            shared.settings.memory(),
+            shared.settings.memory_budget(),
             shared.counters.commands.load(Relaxed),
         )),
         ("malloc-stats", _) => Reply::fixed("Stats not supported for the current allocator"),
@@ -67,7 +67,7 @@ fn stats<H: Host>(stats: &Stats, shared: &Shared<H>) -> Reply {
         ("keys.bytes-per-key", stats.memory_bytes / stats.keys.max(1)),
         ("dataset.bytes", stats.memory_bytes),
         ("allocator.resident", resident),
-        ("maxmemory", shared.settings.memory()),
+        ("maxmemory", shared.settings.memory_budget()),
         ("disk.bytes", stats.disk_bytes),
     ];
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));

@@ -1,7 +1,7 @@
 //! PUBLISH and SPUBLISH where messages are not logged: on a single node, and in cluster mode.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, Session};
+use trilith_redis::command::{Reply, SessionCommand};
 use trilith_session::Hub;
 use trilith_session::pubsub::PubSubMessage;
 
@@ -9,7 +9,7 @@ use crate::{Backpressure, Host};
 
 /// Executes PUBLISH and SPUBLISH, and waits out any backpressure from the other nodes.
 pub async fn execute_publish<H: Host>(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     hub: &Hub,
     host: &H,

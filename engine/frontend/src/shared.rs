@@ -40,8 +40,8 @@ pub struct Shared<H: Platform> {
     pub key_events: OnceLock<KeyEvents>,
     /// The ranges whose keys cannot be tracked at present.
     pub stale_ranges: StaleRanges,
-    /// Held while this node announces its subscribers to the others.
-    pub announcing: FifoLock,
+    /// Locked while this node announces its subscriber counts, to keep the announcements in order.
+    pub announce_lock: FifoLock,
     /// Scripts and functions.
     pub scripts: Scripts,
     /// The clients of SYNC and PSYNC.
@@ -59,12 +59,12 @@ pub struct Shared<H: Platform> {
     /// Counts of error replies, by error code.
     pub errors: ErrorStats,
     /// Ensures that only the first CROSSSLOT error is explained in the log.
-    crossslot: Once,
+    crossslot_logged: Once,
     pub(crate) baseline: Baseline,
     pub(crate) samples: Mutex<Samples>,
     /// Identifies this run of the process; differs after each restart.
     pub run_id: u64,
-    started: Duration,
+    start_time: Duration,
     shutdown_requested: Latch,
     stopping: Latch,
 }
@@ -112,12 +112,12 @@ impl<H: Platform> Shared<H> {
         Self {
             extension,
             run_id: run_id(&*clocks),
-            started: clocks.monotonic(),
+            start_time: clocks.monotonic(),
             hub: Hub::new(clocks, default_rules, settings.for_sessions()),
             settings,
             key_events: OnceLock::new(),
             stale_ranges: StaleRanges::default(),
-            announcing: FifoLock::default(),
+            announce_lock: FifoLock::default(),
             scripts: Scripts::default(),
             replicas: Replicas::default(),
             fence: Fence::default(),
@@ -126,7 +126,7 @@ impl<H: Platform> Shared<H> {
             counters: Counters::default(),
             command_stats: CommandStats::default(),
             errors: ErrorStats::default(),
-            crossslot: Once::new(),
+            crossslot_logged: Once::new(),
             baseline: Baseline::default(),
             samples: Mutex::default(),
             shutdown_requested: Latch::default(),
@@ -139,7 +139,7 @@ impl<H: Platform> Shared<H> {
         if let Some(error) = origin.ip().and_then(|ip| self.protected_mode_error(ip)) {
             return Err(error);
         }
-        if self.hub.clients.count() >= self.settings.size(Setting::MaxClients) {
+        if self.hub.clients.count() >= self.settings.get_usize(Setting::MaxClients) {
             self.counters.connections_rejected.fetch_add(1, Relaxed);
             return Err("-ERR max number of clients reached\r\n");
         }
@@ -161,7 +161,7 @@ impl<H: Platform> Shared<H> {
             self.counters.errors.fetch_add(1, Relaxed);
             self.errors.record(text);
             if text.starts_with("CROSSSLOT") || text.contains("non local key") {
-                self.crossslot.call_once(H::on_first_crossslot);
+                self.crossslot_logged.call_once(H::on_first_crossslot);
             }
         }
     }
@@ -181,9 +181,9 @@ impl<H: Platform> Shared<H> {
             return None;
         }
         match self.hub.access.is_loaded() {
-            // A client admitted now would stay connected even if there turns out to be no password.
+            // Reject until the users are loaded: an admitted client would stay connected even if no password is set.
             false => Some(STARTING),
-            true => self.hub.access.is_open().then_some(DENIED),
+            true => self.hub.access.allows_anonymous().then_some(DENIED),
         }
     }
 
@@ -200,7 +200,7 @@ impl<H: Platform> Shared<H> {
 
     /// The time since the server started.
     pub fn uptime(&self) -> Duration {
-        self.now().saturating_sub(self.started)
+        self.now().saturating_sub(self.start_time)
     }
 
     /// Reads the monotonic clock.

@@ -14,7 +14,7 @@ pub async fn sleep(host: &impl Platform, time: Duration) {
 }
 
 /// The output of `work`, or `None` if `interrupt` completes first. `work` wins a tie.
-pub async fn unless<T>(interrupt: impl Future, work: impl Future<Output = T>) -> Option<T> {
+pub async fn interruptible<T>(interrupt: impl Future, work: impl Future<Output = T>) -> Option<T> {
     let interrupted = async {
         interrupt.await;
         None
@@ -29,7 +29,7 @@ pub async fn timeout<T>(
     work: impl Future<Output = T>,
 ) -> Option<T> {
     // Boxed, because each level of `async` above would hold another copy of a large future.
-    unless(sleep(host, limit), Box::pin(work)).await
+    interruptible(sleep(host, limit), Box::pin(work)).await
 }
 
 /// The period in which a change of the cluster map may be retried. A later attempt could undo a change that the client,
@@ -47,7 +47,7 @@ impl RetryWindow {
         Self { end }
     }
 
-    pub fn is_over(&self, host: &impl Platform) -> bool {
+    pub fn is_expired(&self, host: &impl Platform) -> bool {
         host.store().db().runtime().monotonic() > self.end
     }
 }

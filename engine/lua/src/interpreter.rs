@@ -14,8 +14,8 @@ use super::stack::Stack;
 use super::vm::Session;
 use super::{Host, Limits, StopReason};
 
-/// A stopped script may still allocate blocks of up to this size, or double a block. `coroutine.resume` grows a suspended
-/// coroutine's stack outside any protected call, where an error would terminate the process.
+/// A stopped script may still allocate blocks of up to this size, or double a block. That is needed because
+/// `coroutine.resume` grows a coroutine's stack outside any protected call, where an error would terminate the process.
 const GRACE_BYTES: usize = 256 << 10;
 
 /// Sufficient for every type that Lua stores.

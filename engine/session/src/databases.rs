@@ -8,7 +8,7 @@ const NOT_SUPPORTED: Reply = Reply::error(
     "ERR SWAPDB is not supported in cluster mode: use MOVE or RENAME on the keys instead",
 );
 
-/// Converts SWAPDB's arguments to a store command. Returns `None` if [`swap`] provides the reply instead.
+/// Converts SWAPDB's arguments to a store command. Returns `None` if [`swap_reply`] provides the reply instead.
 pub fn swap_command(args: &[Bytes], mode: Mode) -> Option<Command> {
     let database = |at: usize| parse_database(&args[at]).ok();
     let pair = [database(1)?, database(2)?];
@@ -16,7 +16,7 @@ pub fn swap_command(args: &[Bytes], mode: Mode) -> Option<Command> {
 }
 
 /// The reply to a SWAPDB that does not run. A database may be swapped with itself, which changes nothing.
-pub fn swap(first: &Bytes, second: &Bytes) -> Reply {
+pub fn swap_reply(first: &Bytes, second: &Bytes) -> Reply {
     for (arg, invalid) in [
         (first, "ERR invalid first DB index"),
         (second, "ERR invalid second DB index"),
@@ -44,7 +44,7 @@ mod tests {
             ("16", Reply::error("ERR DB index is out of range")),
             ("x", Reply::error("ERR invalid second DB index")),
         ] {
-            assert_eq!(swap(&"0".into(), &second.into()), reply);
+            assert_eq!(swap_reply(&"0".into(), &second.into()), reply);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Injects wall clock steps of minutes to years, and tracks the time that the ranges should keep.
+//! Injects wall clock steps of minutes to years, and tracks the expected time of the ranges' clocks.
 
 use super::checkers::expiry::{Clock, ClockStep};
 use super::faults::{Fault, FaultKind};
@@ -9,9 +9,9 @@ use trilith_store::random::Random;
 /// The maximum error of a key's expiry time.
 const TOLERANCE_US: u64 = 1_500_000;
 /// The tolerance for runs in which clock steps are the only faults.
-const QUIET_TOLERANCE_US: u64 = 300_000;
-/// The offset is one minute, doubled fewer than this many times: up to eight years.
-const DOUBLINGS: u64 = 23;
+const STEPS_ONLY_TOLERANCE_US: u64 = 300_000;
+/// The clock offset is 2^n minutes, for a random n below this limit: up to eight years.
+const OFFSET_EXPONENT_LIMIT: u64 = 23;
 
 #[derive(Default)]
 pub(super) struct ClockSteps {
@@ -43,11 +43,11 @@ impl Simulation {
         if self.clock_steps.outliers.is_some() {
             return None;
         }
-        let size_ms = 60_000_i64 << random.below(DOUBLINGS);
+        let size_ms = 60_000_i64 << random.below(OFFSET_EXPONENT_LIMIT);
         let offset_ms = [size_ms, -size_ms][random.index(2)];
         let delta_ms = offset_ms - self.clock_steps.offset_ms();
         // Few enough machines to be a minority in every range.
-        let minority = usize::from(self.setup.quorum.replicas() - 1) / 2;
+        let minority = usize::from(self.setup.quorum.replica_count() - 1) / 2;
         let machines = self.cluster.machines.len();
         let first = random.index(machines);
         let mut stepped: Vec<usize> = (0..machines).map(|n| (first + n) % machines).collect();
@@ -78,7 +78,8 @@ impl Simulation {
         for index in indexes {
             self.cluster.machines[index].skew(delta_ms);
         }
-        // With other faults, a leader may not have received enough of the stepped clocks' readings until now.
+        // Other faults may have kept a leader from learning of the step from a majority, so extend the deadline for
+        // adopting the step to now.
         if !self.has_only_clock_steps()
             && let Some(last) = self.clock_steps.steps.last_mut()
         {
@@ -101,13 +102,13 @@ impl Simulation {
     pub(super) fn expected_clock(&self) -> Clock<'_> {
         let has = |test: fn(FaultKind) -> bool| self.faults.iter().any(|fault| test(fault.kind));
         let has_skew = has(|kind| matches!(kind, FaultKind::ClockJump | FaultKind::ClockSkew));
-        // If the membership changes, a minority of the machines may be the majority of a range.
+        // Membership changes make the expected time unknown: a minority of the machines may become a range's majority.
         let has_membership_changes = has(|kind| kind == FaultKind::ClockStep)
             && (has(FaultKind::changes_members) || self.growth.is_some());
         let tolerance_us = if has_skew || has_membership_changes {
             u64::MAX
         } else if self.has_only_clock_steps() {
-            QUIET_TOLERANCE_US
+            STEPS_ONLY_TOLERANCE_US
         } else {
             TOLERANCE_US
         };

@@ -14,8 +14,8 @@ use super::digest::Digest;
 use super::invariants::Invariants;
 use super::machine::Machine;
 use super::network::Network;
+use super::output::{Node, Output, Outputs, SimTransport};
 use super::proposals::Proposals;
-use super::wire::{Node, Output, Outputs, Wire};
 use trilith_cluster::ring::driver::{
     Driver, DriverOptions, HealthOptions, OpenedStore, StartMode, Transport,
 };
@@ -148,8 +148,8 @@ impl<C: Controller> Cluster<C> {
         }
         let map = initial_map(&self.machines, quorum, ranges)?.with_mode(self.mode());
         for (index, store) in stores.into_iter().enumerate() {
-            self.machines[index].start = StartMode::BootstrapWithPeers { map: map.clone() };
-            let (wire, options) = (Arc::new(self.wire(index)), self.node_options(index));
+            self.machines[index].start_mode = StartMode::BootstrapWithPeers { map: map.clone() };
+            let (wire, options) = (Arc::new(self.transport(index)), self.node_options(index));
             let start = start_opened(store, wire, options, self.lineage(index));
             let result = self.runtime.block_on(start);
             self.finish_boot(index, &result);
@@ -163,13 +163,13 @@ impl<C: Controller> Cluster<C> {
         self.options.mode
     }
 
-    fn wire(&self, index: usize) -> Wire {
-        Wire::new(&self.outputs, index, self.machines[index].incarnation)
+    fn transport(&self, index: usize) -> SimTransport {
+        SimTransport::new(&self.outputs, index, self.machines[index].incarnation)
     }
 
     /// Creates a process that belongs to no machine.
     pub(super) fn new_process(&self) -> TestRuntime {
-        self.runtime.process()
+        self.runtime.new_process()
     }
 
     fn lineage(&self, index: usize) -> Option<Arc<Mutex<Lineage>>> {
@@ -179,13 +179,13 @@ impl<C: Controller> Cluster<C> {
     pub(super) fn node_options(&self, index: usize) -> DriverOptions {
         DriverOptions {
             health: HealthOptions {
-                replaces_predecessor: self.machines[index].replaces,
-                sightings: self.machines[index].directory.sightings.clone(),
+                replaces_predecessor: self.machines[index].replaces_predecessor,
+                last_seen_runs: self.machines[index].directory.last_seen.clone(),
                 ..self.options.health.clone()
             },
             address: self.machines[index].address(),
-            start: self.machines[index].start.clone(),
-            observer: Some(Arc::new(self.wire(index))),
+            start: self.machines[index].start_mode.clone(),
+            observer: Some(Arc::new(self.transport(index))),
             #[cfg(not(target_os = "unknown"))]
             ring: trilith_cluster::ring::replica::Options {
                 checks: InvariantChecks::Report(self.broken_invariants.clone()),
@@ -209,17 +209,17 @@ impl<C: Controller> Cluster<C> {
     pub(super) fn boot(&mut self, index: usize) {
         let contacts = self.contacts(index);
         let machine = &mut self.machines[index];
-        // The nodes that were contacts at the first start may no longer exist.
-        if matches!(machine.start, StartMode::Join { .. }) && !contacts.is_empty() {
-            machine.start = StartMode::Join { contacts };
+        // Refresh the seed nodes to join through, because those from the first start may no longer exist.
+        if matches!(machine.start_mode, StartMode::Join { .. }) && !contacts.is_empty() {
+            machine.start_mode = StartMode::Join { contacts };
         }
         machine.incarnation += 1;
         machine.is_starting = true;
-        machine.process = self.runtime.process();
-        machine.process.skew_wall(machine.skew_ms);
+        machine.process = self.runtime.new_process();
+        machine.process.step_wall_clock(machine.skew_ms);
         let disk = machine.disk_with_latency(self.random.next());
         let process = machine.process.clone();
-        let (wire, options) = (self.wire(index), self.node_options(index));
+        let (wire, options) = (self.transport(index), self.node_options(index));
         let lineage = self.lineage(index);
         self.machines[index].process.spawn(Work::Ring, async move {
             let start = start(disk, process, Arc::new(wire.clone()), options, lineage);
@@ -231,8 +231,8 @@ impl<C: Controller> Cluster<C> {
         let machine = &mut self.machines[index];
         machine.is_starting = false;
         if let Ok(node) = result {
-            self.outputs.set_up(node.id(), true);
-            // Replicas that group entries into different apply batches must end with the same bytes, which scrubs verify.
+            self.outputs.set_listening(node.id(), true);
+            // Vary the apply batch size between replicas. Their state must still be identical, which scrubs verify.
             let entries = [1, 2, 5, 256][(index + machine.incarnation as usize) % 4];
             node.store().ranges().set_max_apply_batch_entries(entries);
             if let Some(map) = (machine.directory.map.as_ref()).filter(|_| C::KEEPS_DIRECTORIES) {
@@ -246,7 +246,7 @@ impl<C: Controller> Cluster<C> {
     pub(super) fn crash(&mut self, index: usize, mode: CrashMode) {
         let machine = &mut self.machines[index];
         if let Some(node) = machine.id {
-            self.outputs.set_up(node, false);
+            self.outputs.set_listening(node, false);
         }
         if C::KEEPS_DIRECTORIES {
             // A server persists each cluster map before using it.
@@ -274,7 +274,7 @@ impl<C: Controller> Cluster<C> {
     where
         F: Future<Output = Output> + MaybeSend + 'static,
     {
-        let wire = self.wire(index);
+        let wire = self.transport(index);
         self.machines[index].spawn(|node| {
             let task = task(node);
             async move { wire.emit(task.await) }
@@ -362,7 +362,7 @@ impl<C: Controller> Drop for Cluster<C> {
     }
 }
 
-/// Starts a node on a disk, and records the start in the lineage, if there is one.
+/// Starts a node on a disk, and records the start in the directory's lineage (its history of starts), if there is one.
 pub(super) async fn start(
     disk: FaultyStorage,
     process: TestRuntime,

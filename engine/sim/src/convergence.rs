@@ -6,13 +6,13 @@ use trilith_cluster::ring::{NodeId, RangeId};
 
 /// The time after the last fault by which every range must have a leader.
 const ELECTION_DEADLINE_MS: u64 = 5_000;
-/// The time for which a range may be leaderless after that: in a handover, the leader steps down before its successor is
-/// elected.
+/// The time for which a range may be leaderless after the election deadline: in a leadership transfer, the leader steps down
+/// before its successor is elected.
 const MAX_HANDOVER_MS: u64 = 150;
-/// The time by which ranges must be correctly placed, with identical replicas. The scrubber has to find differences first.
+/// The time by which ranges must be correctly placed, with identical replicas. It allows for a scrub to find divergence.
 const CONVERGENCE_DEADLINE_MS: u64 = 15_000;
-/// The deadline is extended while new replicas are created at most this far apart. A leader whose writes wait for a lost
-/// replica creates one every 3.3 s, and it may lead every range while the other nodes are on probation.
+/// Each new replica extends the convergence deadline to this long from now. A leader whose writes wait for a lost replica
+/// creates one every 3.3 s, and it may lead every range while the other nodes are barred from leadership (on probation).
 const DEADLINE_EXTENSION_MS: u64 = 5_000;
 /// The time after which the run stops waiting for convergence.
 const MAX_CONVERGENCE_MS: u64 = 60_000;
@@ -65,7 +65,7 @@ impl Simulation {
                 "range {range}: replica on {node} has diverged undetected"
             ));
         }
-        let dead = &self.operator.dead;
+        let dead = &self.operator.dead_nodes;
         if !dead.is_empty() {
             return Err(format!("dead nodes have not been removed: {dead:?}"));
         }
@@ -79,8 +79,8 @@ impl Simulation {
         self.apps.check_idle()
     }
 
-    /// Finds a corrupt replica that has not been detected. It does not count if all other replicas are corrupt too, because
-    /// the leader sent them its state.
+    /// Finds a corrupt replica that no scrub has detected. Ranges without an intact replica are ignored: a corrupt leader
+    /// has copied its state to the others, so they do not differ.
     pub(super) fn undetected_divergence(&self) -> Option<(NodeId, RangeId)> {
         let corruption = &self.cluster.invariants.corruption;
         let has_intact_replica = |range| {

@@ -15,7 +15,7 @@ struct Corruption {
     key: Bytes,
 }
 
-/// Injected state corruption, by replica. It tells expected scrub mismatches from real violations.
+/// Injected state corruption, by replica. It distinguishes expected scrub mismatches from real violations.
 #[derive(Default)]
 pub(super) struct CorruptionTracker {
     /// Replicas that were ever corrupt; the value is `None` once the corruption was detected or removed.
@@ -75,8 +75,10 @@ impl CorruptionTracker {
             }
             Event::SnapshotInstalled { at } => self.on_snapshot_installed(node, range, at),
             Event::Destroyed => self.on_replica_destroyed(node, range),
-            // If half of the replicas are corrupt, the scrubber can only report that they differ.
-            Event::Mismatch { .. } | Event::Undecided { .. } => return self.on_mismatch(range),
+            // `Undecided` is a tie: if half of the replicas are corrupt, the scrubber can only report that they differ.
+            Event::Mismatch { .. } | Event::ScrubInconclusive { .. } => {
+                return self.on_mismatch(range);
+            }
             _ => {}
         }
         true
@@ -150,7 +152,7 @@ mod tests {
     #[test]
     fn a_tied_scrub_counts_as_detection() {
         let mut tracker = corrupted();
-        assert!(tracker.on_event(N2, 8, &Event::Undecided { at: 120 }));
+        assert!(tracker.on_event(N2, 8, &Event::ScrubInconclusive { at: 120 }));
         assert_eq!(tracker.undetected().count(), 0);
     }
 

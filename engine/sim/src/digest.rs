@@ -98,8 +98,8 @@ impl Digest {
                 granted,
                 ..
             } => self.add_all([*request_term, u64::from(*granted)]),
-            Body::SnapshotPart(chunk) => {
-                self.add_all([chunk.head.at.index, chunk.number, chunk.bytes.len() as u64])
+            Body::SnapshotPart(part) => {
+                self.add_all([part.head.at.index, part.number, part.bytes.len() as u64])
             }
             _ => {}
         }

@@ -24,7 +24,7 @@ pub(super) fn with_latency(
 ) -> FaultyStorage {
     let (process, rng) = (process.clone(), Mutex::new(Random::new(seed)));
     let latency_factor = Arc::clone(latency_factor);
-    disk.set_pace(move |durability| {
+    disk.set_latency(move |durability| {
         let (min_us, jitter_us) = match durability {
             Durability::Synced => SYNC_LATENCY_US,
             Durability::Written => WRITE_LATENCY_US,

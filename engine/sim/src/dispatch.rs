@@ -2,7 +2,7 @@
 //! `execute_now` for reads at the start of a pipeline, `execute_some` for the rest, and `execute_blocking` for a command
 //! that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
 
-use super::wire::Node;
+use super::output::Node;
 use trilith_cluster::ring::driver::{Client, CommandBatch, Consistency};
 use trilith_redis::command::{Command, Encoder, Protocol, Reply, ReplyStream};
 use trilith_redis::resp::read_reply;

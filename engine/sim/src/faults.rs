@@ -87,10 +87,10 @@ impl FaultKind {
             Self::Enospc | Self::SlowDisk => 1_200,
             Self::ClockJump | Self::ClockSkew | Self::ClockStep => 3_000,
             Self::BitRot | Self::StateRot | Self::Members => 100,
-            // Longer than requests to destroy replicas are batched for.
+            // Can exceed the time for which a node delays requests to destroy replicas in order to batch them.
             Self::Starve => 5_000,
             Self::Stall | Self::ReplaceAfter | Self::Rollback | Self::Clone => 7_000,
-            // Longer than the clients' long timeout.
+            // Can exceed the clients' longest timeout.
             Self::Freeze | Self::Link => 10_000,
         }
     }
@@ -165,7 +165,7 @@ impl Fault {
             if let Some(&kind) = chosen {
                 let fault = Self::generate(kind, at_ms, &mut random);
                 faults.push(fault);
-                // Progress is checked only while a stalled or frozen machine is the only fault.
+                // Sometimes delay the next fault: progress is checked only while a stall or freeze is the only fault.
                 if matches!(kind, FaultKind::Stall | FaultKind::Freeze) && random.coin_flip() {
                     at_ms += fault.duration_ms;
                 }

@@ -34,15 +34,17 @@ pub struct Phase {
     /// A description of the change.
     pub name: String,
     /// The number of replicas before the change.
-    pub copies: u64,
+    #[serde(rename = "copies")]
+    pub replicas: u64,
     /// The number of replicas that the range table has reassigned to another node.
     pub moved: u64,
-    /// `moved` / `copies`.
+    /// `moved` / `replicas`.
     pub share: f64,
     /// The share that hash-modulo-N placement would have moved.
     pub naive_share: f64,
     /// The number of replicas that nodes actually created.
-    pub begun: u64,
+    #[serde(rename = "begun")]
+    pub created_replicas: u64,
     /// The virtual seconds until every range was correctly placed.
     pub seconds: f64,
     /// The snapshot bytes that were sent.
@@ -95,11 +97,13 @@ impl Growth {
         let mut changes = VecDeque::from([Change::Warmup]);
         changes.extend(std::iter::repeat_n(Change::Join, joins + 1));
         changes.push_back(Change::Drain);
-        if !has_faults && quorum.acknowledge().max(quorum.elect()) < quorum.replicas() {
+        if !has_faults
+            && quorum.write_quorum().max(quorum.election_quorum()) < quorum.replica_count()
+        {
             changes.push_back(Change::Restart);
         }
-        // If all replicas must vote in an election, a range does not survive the loss of its leader's disk.
-        if quorum.elect() < quorum.replicas() {
+        // Skip the replacement if elections need all replicas: a range then does not survive the loss of its leader's disk.
+        if quorum.election_quorum() < quorum.replica_count() {
             changes.push_back(Change::Replace);
         }
         Self {
@@ -136,7 +140,7 @@ impl Simulation {
             return;
         };
         match growth.current.take() {
-            // A node may die only while its ranges have all their other replicas.
+            // Wait for full redundancy before killing a node.
             None if growth.changes.front() == Some(&Change::Replace)
                 && !self.is_fully_redundant() => {}
             None => {
@@ -146,7 +150,7 @@ impl Simulation {
             Some(mut current) => {
                 if self.poll_change(&mut current, &map) {
                     if let Some(phase) = self.measure_phase(&current, &map) {
-                        self.check_planned(current.change, &phase);
+                        self.check_no_failures(current.change, &phase);
                         growth.phases.push(phase);
                     }
                 } else if self.cluster.now_ms() > current.start_ms + MAX_PHASE_MS {
@@ -163,7 +167,7 @@ impl Simulation {
     }
 
     /// Checks that a planned change caused no failed requests, unless a process has crashed.
-    fn check_planned(&mut self, change: Change, phase: &Phase) {
+    fn check_no_failures(&mut self, change: Change, phase: &Phase) {
         let mut machines = self.cluster.machines.iter();
         let has_crashed = machines.any(|machine| machine.incarnation > 1 && !machine.is_removed);
         let is_planned = change == Change::Restart || (change != Change::Replace && !has_crashed);
@@ -177,9 +181,9 @@ impl Simulation {
         let clients = &self.clients;
         [
             self.created_replicas,
-            self.moved_bytes,
+            self.snapshot_bytes,
             clients.failures.len() as u64,
-            clients.redirected,
+            clients.retry_count,
             self.transactions.failed(),
         ]
     }
@@ -196,9 +200,9 @@ impl Simulation {
         if change == Change::Replace
             && let Some(index) = leaving.and_then(|node| self.cluster.index_of(node))
         {
-            self.operator.dead.extend(leaving);
-            self.retire(index);
-            // A disk fault that is still pending on another machine would be one failure too many.
+            self.operator.dead_nodes.extend(leaving);
+            self.decommission(index);
+            // Cancel the other machines' disk faults: together with this node's loss, they would exceed the fault tolerance.
             (0..self.cluster.machines.len()).for_each(|index| self.repair_disk(index));
         }
         ActiveChange {
@@ -215,7 +219,7 @@ impl Simulation {
     }
 
     /// Shuts a machine down permanently.
-    fn retire(&mut self, index: usize) {
+    fn decommission(&mut self, index: usize) {
         self.kill_process(index, CrashMode::PowerLoss);
         let machine = &mut self.cluster.machines[index];
         (machine.is_removed, machine.id) = (true, None);
@@ -264,7 +268,7 @@ impl Simulation {
                 let earliest_ms = now_ms + SHUTDOWN_DELAY_MS;
                 let is_due = now_ms >= *current.shutdown_at_ms.get_or_insert(earliest_ms);
                 if is_due {
-                    self.retire(index);
+                    self.decommission(index);
                 }
                 is_due
             }
@@ -292,11 +296,11 @@ impl Simulation {
         let failures = &self.clients.failures[current.start_counters[2] as usize..];
         Some(Phase {
             name,
-            copies: replicas as u64,
+            replicas: replicas as u64,
             moved: moved as u64,
             share: moved as f64 / replicas.max(1) as f64,
-            naive_share: naive_share(table.range_count(), table.copies(), before, after),
-            begun: created,
+            naive_share: naive_share(table.range_count(), table.replica_count(), before, after),
+            created_replicas: created,
             seconds: (ended_ms - current.start_ms) as f64 / 1000.0,
             bytes,
             failed: failed + failed_transactions,

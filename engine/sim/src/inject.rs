@@ -1,5 +1,4 @@
-//! Injects faults, within the tolerance of the quorums: a fault is skipped if it would take out more replicas than their
-//! guarantees allow.
+//! Injects faults. A fault is skipped if it would disable more replicas than the configured N, W and R tolerate.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -41,7 +40,7 @@ impl Simulation {
             return;
         };
         if let Some(undo) = self.inject_fault(fault, &mut Random::new(fault.seed)) {
-            *self.injected.entry(fault.kind.name()).or_default() += 1;
+            *self.fault_counts.entry(fault.kind.name()).or_default() += 1;
             self.undo.insert(position, undo);
             let end = Event::FaultEnd(position);
             self.cluster.schedule_after(fault.duration_ms * 1000, end);
@@ -111,7 +110,7 @@ impl Simulation {
             FaultKind::Stall => self.stall(index, random),
             FaultKind::Wipe => self.wipe(index, fault),
             FaultKind::ReplaceAfter => self.start_long_outage(index, fault),
-            // These are counted as injected only once the copy is used.
+            // A rollback or clone counts as injected only later, when its directory copy is used.
             FaultKind::Rollback | FaultKind::Clone => {
                 self.copy_directory(index, fault, random.fork());
                 None
@@ -174,11 +173,10 @@ impl Simulation {
         machine.disk.set_plan(Plan::new());
         machine.disk.set_cold_reads(false);
         machine.disk.release_all();
-        self.operator.failing.remove(&index);
+        self.operator.failing_disks.remove(&index);
     }
 
-    /// Whether a machine may lose its unsynced writes: either every write is synced, or all machines are up and have lost
-    /// nothing.
+    /// Whether a power loss is within the fault tolerance: either every write is synced, or the cluster is fully redundant.
     fn tolerates_power_loss(&self) -> bool {
         self.setup.sync == Sync::Always || self.is_fully_redundant()
     }
@@ -202,9 +200,9 @@ impl Simulation {
     fn inject_crash(&mut self, index: usize, fault: Fault, random: &mut Random) -> Option<Undo> {
         self.cluster.machines[index].node.as_ref()?;
         let seed = random.next();
-        // A torn tail holds no acknowledged entries, but the node cannot prove that, so its replicas are flagged as having
-        // lost entries. If another replica is also down, that exceeds what the quorums tolerate.
-        let may_tear = (self.growth.is_none() || self.operator.dead.is_empty())
+        // A torn WAL tail contains no acknowledged entries, but the node cannot prove that, so it flags its replicas as
+        // possibly missing entries. If another replica is also down, that exceeds the fault tolerance.
+        let may_tear = (self.growth.is_none() || self.operator.dead_nodes.is_empty())
             && (!self.setup.has_guarantees() || self.is_fully_redundant());
         let is_torn = random.coin_flip() && may_tear;
         let mode = match (fault.kind == FaultKind::Power, is_torn) {
@@ -220,7 +218,7 @@ impl Simulation {
     /// Replaces a machine's disk. The machine restarts as a new node, and the operator removes the old node.
     pub(super) fn swap_disk(&mut self, index: usize, down_ms: u64) {
         let old = self.empty_disk(index, down_ms);
-        self.operator.dead.extend(old);
+        self.operator.dead_nodes.extend(old);
     }
 
     /// Restarts a machine with an empty disk. Returns its former node.
@@ -229,7 +227,7 @@ impl Simulation {
         self.operator.corrupt_disk.take_if(|disk| *disk == index);
         let contacts = self.cluster.contacts(index);
         let machine = &mut self.cluster.machines[index];
-        (machine.directory, machine.replaces) = (Directory::default(), false);
+        (machine.directory, machine.replaces_predecessor) = (Directory::default(), false);
         let old = machine.wipe(contacts)?;
         self.cluster.invariants.corruption.on_disk_lost(old);
         Some(old)
@@ -257,7 +255,7 @@ impl Simulation {
         let keys = self.keys();
         let ranges: Vec<RangeId> = keys.ranges().collect();
         let &range = ranges.get(random.index(ranges.len()))?;
-        let key = keys.unused(range)?;
+        let key = keys.unused_key(range)?;
         let machines = self.cluster.machines.iter();
         let holders = Vec::from_iter(machines.filter(|machine| machine.has_replica(range)));
         let holder = holders.get(random.index(holders.len().max(1)))?;
@@ -278,8 +276,8 @@ impl Simulation {
             return None;
         }
         let disk = &self.cluster.machines[index].disk;
-        self.operator.failed.insert(index);
-        self.operator.failing.insert(index);
+        self.operator.failed_disks.insert(index);
+        self.operator.failing_disks.insert(index);
         if kind == FaultKind::Enospc {
             disk.set_full(true);
             return Some(Undo::Disk(index));
@@ -358,7 +356,11 @@ fn replace_table(map: ClusterMap, rows: Vec<Vec<NodeId>>) -> Option<Proposal> {
 
 /// Returns a different quorum with the same guarantees, if there is one.
 fn other_quorum(quorum: Quorum) -> Option<Quorum> {
-    match (quorum.replicas(), quorum.acknowledge(), quorum.read()) {
+    match (
+        quorum.replica_count(),
+        quorum.write_quorum(),
+        quorum.read_quorum(),
+    ) {
         (3, 2, 2) => Quorum::new(3, 3, 1).ok(),
         (3, 3, 1) => Quorum::new(3, 2, 2).ok(),
         _ => None,

@@ -49,7 +49,7 @@ struct RangeHistory {
     /// For each entry that was ever appended to a log, the previous entry's term and the entry's hash.
     entries: BTreeMap<LogKey, (Term, u64)>,
     /// For each applied entry, the chained hash of all entries up to it, and the hash of its reply. The chained hash is
-    /// zero while unknown, because a sole voter replays its log unobserved.
+    /// zero if unknown: the simulator does not see the entries that a sole voter replays from its log.
     applied: BTreeMap<LogKey, (u64, u64)>,
     committed: LogId,
     replicas: SortedMap<NodeId, ReplicaState>,
@@ -66,7 +66,7 @@ struct ReplicaState {
     last_time_ms: u64,
     commit: Index,
     hard_state: HardState,
-    /// The hard states that are not yet durable, each with its append's number.
+    /// The hard states that are not yet durable, each with the sequence number of the append that writes it.
     pending: Vec<(u64, HardState)>,
     durable: HardState,
     /// Entries that are being applied.
@@ -84,7 +84,7 @@ fn log_key(id: LogId) -> LogKey {
 fn hash_of(entry: &Entry) -> u64 {
     let seed = entry.time_ms ^ entry.seed.rotate_left(17);
     match &entry.content {
-        Content::Empty => xxh3_64_with_seed(b"", seed),
+        Content::NoOp => xxh3_64_with_seed(b"", seed),
         Content::Command(payload) => xxh3_64_with_seed(payload, seed),
         Content::Configuration(encoded) => xxh3_64_with_seed(encoded, !seed),
     }
@@ -137,7 +137,7 @@ impl Invariants {
                     self.add_violation(violation);
                 }
             }
-            Event::Undecided { at } if !is_explained => {
+            Event::ScrubInconclusive { at } if !is_explained => {
                 self.add_violation(format!("range {range}: the replicas diverged at {at}"));
             }
             _ => {}
@@ -330,7 +330,7 @@ impl Invariants {
         while let Some(entry) = replica.applying.pop_front_if(is_applied) {
             let id = entry.id();
             if replica.applied.index + 1 != id.index {
-                // Entries that the driver applies on the solo path are not observed here.
+                // A gap makes the hash unknown. Entries on the `Solo` path bypass the replica, and are not reported.
                 replica.chain = 0;
             }
             let seed = replica.chain ^ id.term.rotate_left(32) ^ id.index;

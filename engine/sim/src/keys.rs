@@ -65,7 +65,7 @@ impl Keys {
             let tags = (0u32..).map(|number| format!("{number:x}"));
             let in_range =
                 |tag: &String| u32::from(range_of_slot(slot_of(tag.as_bytes()))) == range;
-            // Every range has tags: the search tries far more of them than it needs on average.
+            // The search cannot fail in practice: its limit is far above the expected number of attempts.
             let tag = tags.take(1 << 20).find(in_range).unwrap_or_default();
             let slot = slot_of(tag.as_bytes());
             let mut live_keys = [(0, 0); KINDS.len()];
@@ -88,7 +88,7 @@ impl Keys {
     }
 
     /// Returns the name of a key in `range` that no client uses.
-    pub(super) fn unused(&self, range: RangeId) -> Option<Bytes> {
+    pub(super) fn unused_key(&self, range: RangeId) -> Option<Bytes> {
         let slot = self.slots.iter().find(|slot| slot.range == range)?;
         Some(format!("{{{}}}unused", slot.tag).into())
     }
@@ -123,7 +123,7 @@ impl Keys {
         };
         let name = match self.mode {
             Mode::Cluster => format!("{{{}}}{letter}{key}", self.slots[slot].tag),
-            // Any keys can be used together, so each has a hash tag of its own.
+            // Standalone mode allows commands across slots, so give each key its own hash tag.
             Mode::Standalone => format!("{{{key}}}{letter}{key}"),
         };
         NamedKey {

@@ -48,6 +48,7 @@ mod machine;
 mod named_enum;
 mod network;
 mod operator;
+mod output;
 mod proposals;
 mod replicas;
 mod report;
@@ -61,7 +62,6 @@ mod simulation;
 mod tests;
 mod transactions;
 mod verify;
-mod wire;
 mod workload;
 
 pub use faults::{Fault, FaultKind};

@@ -9,7 +9,7 @@ use super::TestRuntime;
 use super::directory::Directory;
 use super::disk::with_latency;
 use super::named_enum::named_enum;
-use super::wire::Node;
+use super::output::Node;
 use trilith_cluster::ring::driver::StartMode;
 use trilith_cluster::ring::health::Condition;
 use trilith_cluster::ring::mux::Packet;
@@ -44,26 +44,26 @@ pub(super) struct Machine {
     /// Packets queued while the process is paused.
     pub(super) backlog: Vec<Packet>,
     /// The start mode for a disk that belongs to no cluster.
-    pub(super) start: StartMode,
+    pub(super) start_mode: StartMode,
     /// Whether a node on an empty disk replaces the member that had its address.
-    pub(super) replaces: bool,
+    pub(super) replaces_predecessor: bool,
 }
 
 fn blank_disk() -> FaultyStorage {
     let disk = FaultyStorage::new();
-    disk.keep_no_log();
+    disk.disable_log();
     disk
 }
 
 impl Machine {
-    pub(super) fn new(number: u32, runtime: &TestRuntime, start: StartMode) -> Self {
+    pub(super) fn new(number: u32, runtime: &TestRuntime, start_mode: StartMode) -> Self {
         Self {
             number,
             id: None,
             disk: blank_disk(),
             directory: Directory::default(),
             latency_factor: Arc::new(AtomicU64::new(1)),
-            process: runtime.process(),
+            process: runtime.new_process(),
             incarnation: 0,
             node: None,
             is_starting: false,
@@ -72,8 +72,8 @@ impl Machine {
             is_removed: false,
             skew_ms: 0,
             backlog: Vec::new(),
-            start,
-            replaces: false,
+            start_mode,
+            replaces_predecessor: false,
         }
     }
 
@@ -151,7 +151,7 @@ impl Machine {
 
     pub(super) fn skew(&mut self, by_ms: i64) {
         self.skew_ms += by_ms;
-        self.process.skew_wall(by_ms);
+        self.process.step_wall_clock(by_ms);
     }
 
     /// Kills the process. The disk keeps only the data that survives a crash of the given mode.
@@ -161,7 +161,7 @@ impl Machine {
         self.process.resume();
         self.end_tasks();
         self.disk = self.disk.restart(mode);
-        self.disk.keep_no_log();
+        self.disk.disable_log();
         self.is_paused = false;
         self.is_starting = false;
         self.backlog.clear();
@@ -179,7 +179,7 @@ impl Machine {
     pub(super) fn wipe(&mut self, contacts: Vec<NodeId>) -> Option<NodeId> {
         self.disk = blank_disk();
         self.latency_factor.store(1, Relaxed);
-        self.start = StartMode::Join { contacts };
+        self.start_mode = StartMode::Join { contacts };
         self.is_draining = false;
         self.id.take()
     }
@@ -197,7 +197,7 @@ impl Machine {
 }
 
 named_enum! {
-    /// A machine's state. The numbers never change.
+    /// A machine's state. The numeric codes are stable.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     #[repr(u8)]
     pub(super) enum State {

@@ -119,7 +119,7 @@ impl Network {
     }
 
     /// Whether packets get through between two machines, in both directions.
-    pub(super) fn is_open(&self, a: usize, b: usize) -> bool {
+    pub(super) fn is_reachable(&self, a: usize, b: usize) -> bool {
         !self.rules.iter().any(|rule| {
             matches!(rule.fault, LinkFault::Cut | LinkFault::Clog)
                 && (rule.covers(a, b) || rule.covers(b, a))

@@ -3,9 +3,9 @@
 
 use super::keys::Keys;
 use super::machine::Machine;
+use super::output::Node;
 use super::replicas::ReplicaStatus;
 use super::simulation::{Event, Simulation};
-use super::wire::Node;
 use trilith_cluster::ring::membership::Member;
 use trilith_cluster::ring::meta::Proposal;
 use trilith_cluster::ring::meta::mover::is_at_target;
@@ -23,15 +23,15 @@ const MAX_LEADERLESS_CHECKS: u32 = 10;
 #[derive(Default)]
 pub(super) struct Operator {
     /// Nodes whose disks are lost, until no range counts them as members.
-    pub(super) dead: Vec<NodeId>,
+    pub(super) dead_nodes: Vec<NodeId>,
     /// The machine with a corrupt disk, if any.
     pub(super) corrupt_disk: Option<usize>,
     /// Machines whose disks have failed, so that errors are expected from them.
-    pub(super) failed: SortedSet<usize>,
+    pub(super) failed_disks: SortedSet<usize>,
     /// Machines whose disks may fail at any moment.
-    pub(super) failing: SortedSet<usize>,
+    pub(super) failing_disks: SortedSet<usize>,
     /// The number of checks that found a range without a leader.
-    leaderless: SortedMap<RangeId, u32>,
+    leaderless_checks: SortedMap<RangeId, u32>,
 }
 
 impl Simulation {
@@ -66,27 +66,27 @@ impl Simulation {
         let mut still_members = Vec::new();
         for range in self.ranges() {
             let Some(leader) = self.cluster.leader_of(range) else {
-                still_members.clone_from(&self.operator.dead);
-                let checks = self.operator.leaderless.entry(range).or_default();
+                still_members.clone_from(&self.operator.dead_nodes);
+                let checks = self.operator.leaderless_checks.entry(range).or_default();
                 *checks += 1;
                 if *checks >= MAX_LEADERLESS_CHECKS && !self.setup.has_guarantees() {
                     self.recover(range);
                 }
                 continue;
             };
-            self.operator.leaderless.remove(&range);
+            self.operator.leaderless_checks.remove(&range);
             let members = leader.configuration.members();
             still_members.extend(members.iter().map(|member| member.node));
         }
         if let Some(map) = self.cluster.newest_map() {
             still_members.extend(map.members.keys());
-            for &node in &self.operator.dead {
+            for &node in &self.operator.dead_nodes {
                 if map.members.contains_key(&node) {
                     self.cluster.proposals.add_if_absent(Proposal::Remove(node));
                 }
             }
         }
-        let dead = &mut self.operator.dead;
+        let dead = &mut self.operator.dead_nodes;
         dead.retain(|node| still_members.contains(node));
         self.cluster.send_proposals();
         if self.growth.is_some() {
@@ -106,15 +106,15 @@ impl Simulation {
     /// Recovers a range that cannot elect a leader because a voter is permanently lost. The most up-to-date replica becomes
     /// its only member.
     fn recover(&self, range: RangeId) {
-        // A replica that is down or paused may be the most up-to-date one, or may already be the only member.
+        // Wait until all machines are up: an unavailable replica may be the most up-to-date, or already the only member.
         let is_up = |machine: &Machine| machine.node.is_some() && !machine.is_paused;
         let mut machines = self.cluster.machines.iter();
         if !machines.all(|machine| machine.is_removed || is_up(machine)) {
             return;
         }
         let candidates = self.cluster.replicas(range).into_iter();
-        let candidates = candidates.filter(|replica| !replica.has_ended);
-        let best = candidates.max_by_key(|replica| (!replica.state.void, replica.last));
+        let candidates = candidates.filter(|replica| !replica.is_terminated);
+        let best = candidates.max_by_key(|replica| (!replica.hard_state.void, replica.last));
         let Some(best) = best else {
             return;
         };
@@ -135,17 +135,17 @@ impl Simulation {
             let is_healthy =
                 |node: &Node| node.failure().or_else(|| node.transient_error()).is_none();
             let is_up = machine.node.as_ref().is_some_and(is_healthy);
-            machine.is_removed || (is_up && !operator.failing.contains(&index))
+            machine.is_removed || (is_up && !operator.failing_disks.contains(&index))
         };
-        // A cluster that has had fewer than N members has one voter, whose disk it cannot lose.
-        let replicas = self.setup.quorum.replicas();
+        // After a cluster has had fewer than N members, a range may still have a single voter, and so no redundancy.
+        let replicas = self.setup.quorum.replica_count();
         let lacks_voters = |replica: &ReplicaStatus| {
             replicas > 1
                 && replica.is_sole_voter()
                 && self.cluster.nodes().count() >= usize::from(replicas)
         };
         let is_at_risk = |replica: ReplicaStatus| replica.may_lack_data() || lacks_voters(&replica);
-        operator.dead.is_empty()
+        operator.dead_nodes.is_empty()
             && operator.corrupt_disk.is_none()
             && self.is_repaired()
             && !self.lacks_rolled_back_replica()
@@ -155,14 +155,14 @@ impl Simulation {
             && !self.all_replicas().any(is_at_risk)
     }
 
-    /// Whether replicas still differ in a corrupted value. A replica that the scrubber has detected is discarded only once
-    /// it has been notified.
+    /// Whether replicas still differ in a corrupted value. This can outlast detection by the scrubber, because a corrupt
+    /// replica is discarded only once it has been notified.
     fn has_unrepaired_corruption(&self) -> bool {
         let (keys, machines) = (self.keys(), &self.cluster.machines);
         let tracker = &self.cluster.invariants.corruption;
         let mut corrupted = keys.ranges().filter(|&range| tracker.was_corrupted(range));
         corrupted.any(|range| {
-            let Some(key) = keys.unused(range) else {
+            let Some(key) = keys.unused_key(range) else {
                 return false;
             };
             let holders = machines.iter().filter(|machine| machine.has_replica(range));
@@ -193,14 +193,14 @@ impl Simulation {
         }
     }
 
-    /// Checks that a range is in place, and that its replicas are equal and have applied all writes.
+    /// Checks that a range is correctly placed, and that its replicas are equal and have applied all writes.
     pub(super) fn check_converged(&self, range: RangeId) -> Result<(), String> {
         self.check_placement(range)?;
         let replicas = self.cluster.replicas(range);
         let last = self.cluster.leader_of(range).map(|leader| leader.last);
-        // Followers apply a scrub's entry a heartbeat later, and scrubs may be timed so that some range always lags.
+        // Ignore a scrub's no-op entry: followers apply it a heartbeat late, so some range might always be lagging.
         let is_equal = |replica: &ReplicaStatus| {
-            let upto = match replica.lags_by_scrub {
+            let upto = match replica.lags_by_noop {
                 true => replica.last,
                 false => replica.applied,
             };
@@ -225,7 +225,7 @@ impl Simulation {
             Closed => {}
             // Corruption may cause any error.
             _ if has_corrupt_disk && kind != Full => self.swap_disk(index, 200),
-            Full | Failed | ReadOnly | Unknown if self.operator.failed.contains(&index) => {
+            Full | Failed | ReadOnly | Unknown if self.operator.failed_disks.contains(&index) => {
                 self.kill_and_restart(index, CrashMode::ProcessKilled, 250);
             }
             _ => {

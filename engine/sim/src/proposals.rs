@@ -1,7 +1,7 @@
 //! Pending changes to a simulated cluster's map. Each is proposed at random nodes until one reports a definite result.
 
 use super::cluster::{Cluster, Controller};
-use super::wire::Output;
+use super::output::Output;
 use trilith_cluster::ring::meta::Proposal;
 use trilith_store::{ErrorKind, Result};
 

@@ -17,10 +17,10 @@ pub(super) struct ReplicaStatus {
     pub(super) term: Term,
     pub(super) last: LogId,
     pub(super) applied: LogId,
-    /// Whether this is a follower whose only unapplied entry is an empty one, such as a scrub appends.
-    pub(super) lags_by_scrub: bool,
-    pub(super) state: HardState,
-    pub(super) has_ended: bool,
+    /// Whether this is a follower whose only unapplied entry is a no-op entry, such as the one that starts a scrub.
+    pub(super) lags_by_noop: bool,
+    pub(super) hard_state: HardState,
+    pub(super) is_terminated: bool,
     pub(super) configuration: Configuration,
 }
 
@@ -34,15 +34,15 @@ impl ReplicaStatus {
             term: replica.term(),
             last: replica.last(),
             applied: replica.applied(),
-            lags_by_scrub: !replica.is_leader()
-                && matches!(&unapplied[..], [entry] if matches!(entry.content, Content::Empty)),
-            state: replica.state(),
-            has_ended: replica.is_terminated(),
+            lags_by_noop: !replica.is_leader()
+                && matches!(&unapplied[..], [entry] if matches!(entry.content, Content::NoOp)),
+            hard_state: replica.state(),
+            is_terminated: replica.is_terminated(),
             configuration: replica.configuration().clone(),
         }
     }
 
-    /// Whether the range needs this replica for every decision. The replica need not be the current leader.
+    /// Whether this replica is the only voter of the current or outgoing configuration, even if it is not the leader.
     pub(super) fn is_sole_voter(&self) -> bool {
         let mut sides = (self.configuration.outgoing.iter()).chain([&self.configuration.voters]);
         sides.any(|side| side.members == [self.me])
@@ -50,7 +50,7 @@ impl ReplicaStatus {
 
     /// Whether the replica may lack data that the quorum's guarantees depend on.
     pub(super) fn may_lack_data(&self) -> bool {
-        self.state.flagged || self.state.void || self.has_ended
+        self.hard_state.flagged || self.hard_state.void || self.is_terminated
     }
 }
 

@@ -13,8 +13,9 @@ pub struct Report {
     pub quorum: String,
     /// The elapsed virtual time, including the final recovery.
     pub simulated_seconds: f64,
-    /// The CPU time of the run, if the caller has measured it.
-    pub core_seconds: f64,
+    /// The real time that the run took on its thread, if the caller has measured it.
+    #[serde(rename = "core_seconds")]
+    pub real_seconds: f64,
     /// The total number of client requests.
     pub operations: u64,
     /// Acknowledged requests.
@@ -22,7 +23,8 @@ pub struct Report {
     /// Elements that blocking consumers have received from queues.
     pub popped: u64,
     /// Lock acquisitions by scripts.
-    pub locked: u64,
+    #[serde(rename = "locked")]
+    pub lock_acquisitions: u64,
     /// Evictions that the running processes have applied, on all replicas.
     pub evicted: u64,
     /// Removals of expired hash fields that the running processes have applied, on all replicas.
@@ -43,12 +45,13 @@ pub struct Report {
     /// Whether the history is linearizable; `None` if the search exceeded its budget.
     pub linearizable: Option<bool>,
     /// Milliseconds from the end of all faults until every range had a leader and equal replicas.
-    pub healed_ms: u64,
+    #[serde(rename = "healed_ms")]
+    pub recovery_ms: u64,
     /// Leaders elected.
     pub elections: u64,
     /// Elections that needed the votes of replicas that may have lost entries.
     #[serde(rename = "by_flagged")]
-    pub amnesiac_elections: u64,
+    pub flagged_elections: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Ranges that an operator had to recover from one replica.

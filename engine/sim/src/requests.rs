@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::checkers::{Key, Op, Outcome, Reply as OpReply, Ttl, Value};
 use super::cluster::{Cluster, Controller};
-use super::wire::{Node, Output};
+use super::output::{Node, Output};
 use trilith_cluster::ring::RangeId;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
@@ -25,14 +25,17 @@ pub(super) struct Request<T> {
 }
 
 pub(super) struct Requests<T> {
-    pub(super) open: SortedMap<u64, Request<T>>,
+    pub(super) in_flight: SortedMap<u64, Request<T>>,
     last_id: u64,
 }
 
 impl<T> Requests<T> {
     pub(super) fn new() -> Self {
-        let open = SortedMap::new();
-        Self { open, last_id: 0 }
+        let in_flight = SortedMap::new();
+        Self {
+            in_flight,
+            last_id: 0,
+        }
     }
 
     /// Creates a request with a new id, without sending it.
@@ -60,7 +63,7 @@ impl<T> Requests<T> {
             let reply = execute(node);
             async move { Output::Replied(id, reply.await) }
         });
-        self.open.insert(id, request);
+        self.in_flight.insert(id, request);
     }
 
     /// Removes and returns the open requests to a machine whose connections break.
@@ -68,7 +71,7 @@ impl<T> Requests<T> {
         &mut self,
         machine: usize,
     ) -> impl Iterator<Item = Request<T>> + use<T> {
-        let broken = self.open.extract_if(|_, open| open.machine == machine);
+        let broken = self.in_flight.extract_if(|_, open| open.machine == machine);
         broken.into_iter().map(|(_, request)| request)
     }
 }
@@ -78,8 +81,8 @@ pub(super) fn range_of(command: &Command, mode: Mode) -> Option<RangeId> {
     Some(mode.range_of(command.keys().next()?))
 }
 
-/// Returns a successful reply, or else whether the request may have taken effect. `None` stands for a request that was sent
-/// but got no reply.
+/// Returns the reply if the request succeeded, and otherwise its outcome: `Failed` or `Unknown`. `reply` is `None` if the
+/// request was sent but got no reply.
 pub(super) fn classify(is_write: bool, reply: Option<&Reply>) -> Result<&Reply, Outcome> {
     match reply {
         Some(reply) if !reply.is_error() => Ok(reply),
@@ -119,8 +122,10 @@ pub(super) trait Decoder {
             (Op::Cas { .. }, Reply::Int(swapped)) => OpReply::Swapped(*swapped == 1),
             (Op::Delete(_), Reply::Int(removed)) => OpReply::Existed(*removed == 1),
             (Op::Ttl(_), Reply::Int(-2)) => OpReply::Ttl(Ttl::Missing),
-            (Op::Ttl(_), Reply::Int(-1)) => OpReply::Ttl(Ttl::Forever),
-            (Op::Ttl(_), Reply::Int(left)) => OpReply::Ttl(Ttl::LeftMs(u64::try_from(*left).ok()?)),
+            (Op::Ttl(_), Reply::Int(-1)) => OpReply::Ttl(Ttl::NoExpiry),
+            (Op::Ttl(_), Reply::Int(left)) => {
+                OpReply::Ttl(Ttl::RemainingMs(u64::try_from(*left).ok()?))
+            }
             _ => return None,
         })
     }

@@ -37,7 +37,7 @@ named_enum! {
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     pub(super) enum Behaviour {
         Quick => "quick",
-        /// The script exceeds the time limit of a batch, and is rerun by itself.
+        /// The script exceeds the time limit for running inline, and is rerun as a slow script in its own task.
         Slow => "slow",
         Killed => "killed",
     }

@@ -10,7 +10,7 @@ use trilith_store::db::Sync;
 /// The scenario of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Scenario {
-    /// The cluster changes only through faults.
+    /// Random faults, without planned membership changes.
     #[default]
     Storm,
     /// Nodes join, are drained and are replaced through changes to the cluster map.
@@ -57,7 +57,7 @@ pub struct Setup {
     /// Groups of keys on which clients run multi-key transactions, each with lists and bank accounts.
     pub transactions: u8,
     /// Whether stores record their hot keys, and reload them after a restart.
-    pub warm: bool,
+    pub warm_restarts: bool,
     /// Whether most expiring values are hash fields instead of keys.
     pub field_ttls: bool,
     /// Nodes evict keys with a TTL while they hold more bytes than this; 0 for no limit.
@@ -84,7 +84,7 @@ impl Default for Setup {
             queues: 3,
             locks: 1,
             transactions: 2,
-            warm: false,
+            warm_restarts: false,
             field_ttls: false,
             max_data: 0,
         }
@@ -92,7 +92,7 @@ impl Default for Setup {
 }
 
 impl Setup {
-    /// Checks that this build can run the setup. Silently ignoring a mutation would look like a failure of the checkers.
+    /// Checks that this build can run the setup. If a mutation were silently ignored, the checkers would seem to miss it.
     ///
     /// # Errors
     /// A message, if the setup has a mutation and the build lacks the feature `mutations`.
@@ -132,14 +132,14 @@ impl Setup {
     /// Whether the quorums' guarantees hold under a kind of fault. A known limitation is not a violation: writes
     /// acknowledged by a single replica are lost with that replica's disk.
     pub fn tolerates(&self, kind: FaultKind) -> bool {
-        let is_single_ack = self.quorum.acknowledge() < 2 && !self.beyond_guarantees;
+        let is_single_ack = self.quorum.write_quorum() < 2 && !self.beyond_guarantees;
         if self.scenario == Scenario::Grow && kind.changes_members() {
             return false;
         }
         match kind {
             FaultKind::DiskSwap | FaultKind::BitRot | FaultKind::StateRot => !is_single_ack,
             FaultKind::Wipe | FaultKind::ReplaceAfter => !is_single_ack,
-            // A node that joins in the meantime cannot witness the rollback, and one that dies is a second loss.
+            // Not while growing: a node that joins later cannot detect the rollback, and one that dies is a second failure.
             FaultKind::Rollback => !is_single_ack && self.scenario == Scenario::Storm,
             FaultKind::Power | FaultKind::Eio | FaultKind::Enospc => {
                 !is_single_ack || self.sync == Sync::Always
@@ -156,9 +156,9 @@ impl Setup {
             self.seed,
             self.duration_ms as f64 / 1000.0,
             self.nodes,
-            self.quorum.replicas(),
-            self.quorum.acknowledge(),
-            self.quorum.read(),
+            self.quorum.replica_count(),
+            self.quorum.write_quorum(),
+            self.quorum.read_quorum(),
             self.range_count,
             self.clients,
             self.think_ms,
@@ -172,7 +172,7 @@ impl Setup {
         if self.mode == Mode::Standalone {
             line.push_str(" --mode standalone");
         }
-        if self.warm {
+        if self.warm_restarts {
             line.push_str(" --warm");
         }
         if self.field_ttls {

@@ -13,10 +13,10 @@ use super::inject::Undo;
 use super::invariants::Invariants;
 use super::network::Arrival;
 use super::operator::Operator;
+use super::output::Output;
 use super::report::Report;
 use super::setup::{Scenario, Setup};
 use super::transactions::Transactions;
-use super::wire::Output;
 use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, StartMode};
 use trilith_cluster::ring::mux::Packet;
 use trilith_cluster::ring::{META, NodeId, replica};
@@ -69,7 +69,7 @@ pub struct Simulation {
     pub(super) faults: Vec<Fault>,
     /// The number of replicas created on nodes that joined a range, and the snapshot bytes read for them.
     pub(super) created_replicas: u64,
-    pub(super) moved_bytes: u64,
+    pub(super) snapshot_bytes: u64,
     pub(super) clients: Clients,
     pub(super) apps: Apps,
     pub(super) transactions: Transactions,
@@ -77,7 +77,7 @@ pub struct Simulation {
     pub(super) health: Health,
     /// The action that reverts each active fault.
     pub(super) undo: SortedMap<usize, Undo>,
-    pub(super) injected: SortedMap<&'static str, u64>,
+    pub(super) fault_counts: SortedMap<&'static str, u64>,
     /// The clock drift of each machine, in milliseconds per second.
     pub(super) drifts_ms: SortedMap<usize, i64>,
     last_drift_ms: u64,
@@ -95,13 +95,13 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
             memory_bytes: 1 << 20,
             memtable_bytes: Some(12 << 10),
             segment_bytes: 32 << 10,
-            warm_restart_every: setup.warm.then_some(WARM_RESTART_INTERVAL),
+            warm_restart_every: setup.warm_restarts.then_some(WARM_RESTART_INTERVAL),
             ..db::Options::default()
         },
         data_limit: super::eviction::data_limit(setup),
         ring: replica::Options {
             // Small, so that lagging replicas need the on-disk log or snapshots.
-            keep_bytes: 1 << 10,
+            retained_bytes: 1 << 10,
             unapplied_bytes: 8 << 10,
             scrub_bytes: 64 << 10,
             message_bytes: 4 << 10,
@@ -139,13 +139,13 @@ impl Simulation {
 
     pub(super) fn with_options(mut setup: Setup, options: DriverOptions) -> Self {
         let min_nodes = match setup.scenario {
-            Scenario::Storm => usize::from(setup.quorum.replicas()),
+            Scenario::Storm => usize::from(setup.quorum.replica_count()),
             Scenario::Grow => 1,
         };
         setup.nodes = setup.nodes.clamp(min_nodes, 32);
         let invariants = Invariants::new(setup.has_guarantees());
         let mut cluster = Cluster::new(setup.seed, options, invariants);
-        // Removing this fork would change the run of every seed.
+        // This extra fork of the generator is kept so that existing seeds still produce the same runs.
         cluster.random = cluster.random.fork();
         let ranges = setup.ranges().next_power_of_two() as u16;
         cluster
@@ -167,14 +167,14 @@ impl Simulation {
             cluster,
             faults,
             created_replicas: 0,
-            moved_bytes: 0,
+            snapshot_bytes: 0,
             clients,
             apps,
             transactions,
             operator: Operator::default(),
             health: Health::default(),
             undo: SortedMap::new(),
-            injected: SortedMap::new(),
+            fault_counts: SortedMap::new(),
             drifts_ms: SortedMap::new(),
             last_drift_ms: 0,
             clock_steps: ClockSteps::default(),
@@ -236,7 +236,7 @@ impl Simulation {
         Progress {
             now_ms: self.cluster.now_ms(),
             duration_ms: self.setup.duration_ms,
-            operations: self.clients.operations,
+            operations: self.clients.operation_count,
             violations: self.cluster.invariants.violations().len(),
         }
     }
@@ -290,7 +290,7 @@ impl Controller for Simulation {
         let cluster = &mut self.cluster;
         match event {
             Event::Packet(index, packet) => {
-                // The sender's disk may be lost by now.
+                // `None` if the sender's disk has been wiped since it sent the packet.
                 let from = cluster.index_of(packet.from);
                 if from.is_none_or(|from| self.accepts_packets_from(index, from)) {
                     self.cluster.machines[index].receive(vec![packet]);
@@ -341,7 +341,7 @@ impl Controller for Simulation {
             Output::Applied(range, upto, replies) => {
                 invariants.on_applied(node, range, upto, &replies);
             }
-            Output::SnapshotRead(bytes) => self.moved_bytes += bytes as u64,
+            Output::SnapshotRead(bytes) => self.snapshot_bytes += bytes as u64,
             Output::Started(Ok(_)) => self.record_start(index, node),
             Output::Started(Err(error)) => self.handle_failure(index, "starting", &error),
             Output::Replied(id, reply) => self.clients.receive(id, reply, cluster),

@@ -17,14 +17,14 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// The maximum number of choices that the linearizability search may make.
 const SEARCH_BUDGET: u64 = 2_000_000;
-/// A write is appended within this time of its arrival, or never. The simulator's values are too small to extend that
-/// deadline.
+/// A write is appended within this time of its arrival, or never. Large values would extend this deadline, but the simulator
+/// writes none.
 const MAX_WRITE_DELAY_US: u64 = 5_000_000;
 /// The id of the client that performs the final reads.
 const FINAL_READ_CLIENT: u32 = u32::MAX;
 
 impl Simulation {
-    pub(super) fn final_checks(mut self, healed_ms: u64) -> Report {
+    pub(super) fn final_checks(mut self, recovery_ms: u64) -> Report {
         let final_values = self.read_final_values();
         self.check_data_sizes();
         let has_guarantees = self.setup.has_guarantees();
@@ -44,10 +44,14 @@ impl Simulation {
         let unknown = &self.clients.unknown_writes;
         violations.extend(late_writes(history, unknown, since_us, has_guarantees));
         let unrecorded = self.unrecorded_losses(&lost);
-        // A restarted process no longer has the writes in its SSTables in memory, so it cannot record them as lost.
+        // After a restart, a node cannot list already flushed writes in its lost-writes file: they are no longer in memory.
         let prevents_recording =
             |kind: &str| ["crash", "clone"].contains(&kind) || may_destroy_files(kind);
-        if !self.injected.keys().any(|kind| prevents_recording(kind)) {
+        if !self
+            .fault_counts
+            .keys()
+            .any(|kind| prevents_recording(kind))
+        {
             violations.extend(unrecorded.iter().cloned());
         }
         violations.truncate(10);
@@ -59,12 +63,12 @@ impl Simulation {
             seed: self.setup.seed,
             quorum: self.setup.quorum.to_string(),
             simulated_seconds: self.cluster.now_us as f64 / 1e6,
-            core_seconds: 0.0,
-            operations: self.clients.operations,
-            acknowledged: self.clients.acknowledged,
-            popped: app_stats.popped,
-            locked: app_stats.locked,
-            evicted: commands().map(CommandMachine::evicted).sum(),
+            real_seconds: 0.0,
+            operations: self.clients.operation_count,
+            acknowledged: self.clients.ack_count,
+            popped: app_stats.popped_count,
+            lock_acquisitions: app_stats.lock_acquisitions,
+            evicted: commands().map(CommandMachine::evicted_keys).sum(),
             expired_fields: commands().map(CommandMachine::expired_fields).sum(),
             transactions,
             unknown: self.clients.unknown_writes.len() as u64,
@@ -78,14 +82,14 @@ impl Simulation {
                 Verdict::Violation(_) => Some(false),
                 Verdict::Undecided => None,
             },
-            healed_ms,
+            recovery_ms,
             elections: invariants.elections,
-            amnesiac_elections: invariants.flagged_elections,
+            flagged_elections: invariants.flagged_elections,
             snapshots: invariants.snapshots,
             recovered: invariants.recovered,
             mismatches: invariants.mismatches,
             violations: invariants.violations().to_vec(),
-            faults: self.injected.clone(),
+            faults: self.fault_counts.clone(),
             phases: phases.unwrap_or_default(),
             trace_hash: self.cluster.digest.to_hex(),
         }
@@ -93,7 +97,7 @@ impl Simulation {
 
     /// Describes the findings that are violations under a strong quorum.
     fn guarantee_violations(&self, lost: &[LostWrite], verdict: &Verdict) -> Vec<String> {
-        use expiry::ExpiryViolation::{AliveAgain, Overdue, Vanished};
+        use expiry::ExpiryViolation::{ExpiredEarly, ExpiredLate, Resurrected};
         let describe = |lost| format!("an acknowledged write was lost: {lost:?}");
         let mut violations: Vec<String> = lost.iter().map(describe).collect();
         if let Verdict::Violation(violation) = verdict {
@@ -103,14 +107,24 @@ impl Simulation {
         for fault in expiry::check(history, self.expected_clock()) {
             let ops = match fault {
                 // The key may have been evicted.
-                Vanished { key, .. }
+                ExpiredEarly { key, .. }
                     if self.setup.max_data != 0 && !self.clients.workload.is_field(key) =>
                 {
                     continue;
                 }
-                AliveAgain { gone, alive, .. } => [gone, alive],
-                Overdue { write, alive, .. } => [write, alive],
-                Vanished { write, gone, .. } => [write, gone],
+                Resurrected {
+                    absent_read,
+                    present_read,
+                    ..
+                } => [absent_read, present_read],
+                ExpiredLate {
+                    write,
+                    present_read,
+                    ..
+                } => [write, present_read],
+                ExpiredEarly {
+                    write, absent_read, ..
+                } => [write, absent_read],
             };
             let [first, second] = ops.map(|op| history.operations().get(op));
             violations.push(format!("TTL violation: {fault:?}: {first:?}, {second:?}"));
@@ -148,7 +162,7 @@ impl Simulation {
 
     /// Describes the lost writes that no lost-writes file records.
     fn unrecorded_losses(&self, lost: &[LostWrite]) -> Vec<String> {
-        if self.injected.keys().any(|kind| may_destroy_files(kind)) {
+        if self.fault_counts.keys().any(|kind| may_destroy_files(kind)) {
             return Vec::new();
         }
         let running = self.cluster.nodes();
@@ -165,7 +179,7 @@ impl Simulation {
             };
             let (start, end) = (format!("range {range} "), format!(": {command:?}"));
             let is_match = |line: &String| line.starts_with(&start) && line.ends_with(&end);
-            // Each line lists one write.
+            // Each line of the file accounts for only one lost write, so remove it once it has matched.
             match lines.iter().position(is_match) {
                 Some(position) => {
                     lines.swap_remove(position);
@@ -192,11 +206,11 @@ pub(super) fn late_writes(
     history: &History,
     unknown_writes: &SortedMap<OpId, UnknownCause>,
     since_us: u64,
-    trusts_reads: bool,
+    has_strong_reads: bool,
 ) -> Vec<String> {
     let assumptions = overtaking::Assumptions {
-        bound_us: MAX_WRITE_DELAY_US,
-        trusts_reads,
+        max_delay_us: MAX_WRITE_DELAY_US,
+        has_strong_reads,
     };
     let describe = |finding: Overtaking| {
         let ops = history.operations();
@@ -218,7 +232,7 @@ pub(super) fn read_replicas(
     let leader = cluster.leader_of(range)?.machine;
     let expected = cluster.machines[leader].read(command)?;
     for (index, machine) in cluster.machines.iter().enumerate() {
-        // A removed replica's keys stay in the store for a moment.
+        // Skip nodes without a replica: a removed replica's keys stay in the store for a moment.
         if index == leader || !machine.has_replica(range) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! Generates the clients' requests from their own random numbers, each as a command for the cluster and as an operation for
+//! Generates each client's requests from its own random generator, both as a command for the cluster and as an operation for
 //! the checkers.
 
 use bytes::Bytes;
@@ -118,7 +118,10 @@ impl Workload {
             Op::Append(key, _) => self.next_append(&self.keys.name(key)),
             Op::Set(key, _) | Op::Cas { key, .. } => {
                 let value = self.unique_value();
-                let command = self.keys.name(key).command("SET", [padded(value, random)]);
+                let command = self
+                    .keys
+                    .name(key)
+                    .command("SET", [pad_value(value, random)]);
                 (Op::Set(key, value), command)
             }
             _ => return None,
@@ -150,7 +153,7 @@ impl Workload {
 
     fn register_op(&mut self, slot: usize, target: NamedKey, random: &mut Random) -> (Op, Command) {
         let (key, value) = (target.key, self.unique_value());
-        let text = padded(value, random);
+        let text = pad_value(value, random);
         match random.below(20) {
             0..=6 => (Op::Set(key, value), target.command("SET", [text])),
             7..=12 => (Op::Get(key), Command::Get(target.name)),
@@ -185,7 +188,7 @@ impl Workload {
         for key in keys {
             let value = self.unique_value();
             ops.push(Op::Set(key.key, value));
-            args.extend([key.name, padded(value, random)]);
+            args.extend([key.name, pad_value(value, random)]);
         }
         (Op::Multi(ops), Command::MSet(args))
     }
@@ -196,7 +199,7 @@ impl Workload {
             0..=2 => {
                 let (value, ttl_ms) = (self.unique_value(), 20 + random.below(1_500));
                 let expiry = Expiry::Set(Deadline::In(ttl_ms as i64));
-                let command = Command::set(target.name, padded(value, random), expiry);
+                let command = Command::set(target.name, pad_value(value, random), expiry);
                 (Op::SetWithTtl { key, value, ttl_ms }, command)
             }
             3..=5 => (Op::Ttl(key), target.command("PTTL", [])),
@@ -308,7 +311,7 @@ pub(super) fn parse_line(line: &str) -> Command {
 }
 
 /// Formats a value for storage. Some values are padded, so that SSTables and WAL segments fill up.
-fn padded(value: u64, random: &mut Random) -> Bytes {
+fn pad_value(value: u64, random: &mut Random) -> Bytes {
     let width = match random.below(4) {
         0 => random.index(800),
         _ => 0,

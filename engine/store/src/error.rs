@@ -136,7 +136,7 @@ impl Error {
     }
 
     /// Returns the operation that failed, such as "reading a block".
-    pub fn doing(&self) -> &'static str {
+    pub fn operation(&self) -> &'static str {
         self.0.operation
     }
 

@@ -16,6 +16,7 @@ pub mod abort;
 pub mod archive;
 #[doc(hidden)]
 pub mod codec;
+mod compat;
 #[doc(hidden)]
 pub mod crc32;
 #[doc(hidden)]

@@ -136,7 +136,7 @@ pub struct RangeDelete {
 
 impl RangeDelete {
     #[cfg(test)]
-    pub(crate) fn of_text(start: &str, end: Option<&str>, seq: u64) -> Self {
+    pub(crate) fn from_strs(start: &str, end: Option<&str>, seq: u64) -> Self {
         Self {
             start: start.as_bytes().into(),
             end: end.map(|end| end.as_bytes().into()),

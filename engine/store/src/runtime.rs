@@ -36,8 +36,8 @@ pub struct Urgency(Arc<()>);
 
 impl Urgency {
     /// Marks the work as urgent until the result is dropped.
-    pub fn raise(&self) -> Urgent {
-        Urgent {
+    pub fn raise(&self) -> UrgencyGuard {
+        UrgencyGuard {
             _urgency: Some(Arc::clone(&self.0)),
         }
     }
@@ -51,7 +51,7 @@ impl Urgency {
 /// A guard that keeps a class of [`Work`] urgent. The default value has no effect.
 #[must_use]
 #[derive(Debug, Default)]
-pub struct Urgent {
+pub struct UrgencyGuard {
     _urgency: Option<Arc<()>>,
 }
 
@@ -75,7 +75,7 @@ pub trait Runtime: Clone + MaybeSend + MaybeSync + 'static {
     /// Returns a future that completes after `time`.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + MaybeSend;
 
-    /// Called periodically by long-running tasks to let other work run.
+    /// Yields, so that other work can run. Long-running tasks call this periodically.
     ///
     /// It may complete immediately if the task has its own thread. In a browser it should yield to the event loop.
     fn breathe(&self) -> impl Future<Output = ()> + MaybeSend;
@@ -94,9 +94,9 @@ pub trait Runtime: Clone + MaybeSend + MaybeSync + 'static {
     /// Reports that a client is waiting for low-priority `work`, or is about to, until the result is dropped.
     ///
     /// A runtime that slows such work down must run it at the clients' priority meanwhile. The default does nothing.
-    fn expedite(&self, work: Work) -> Urgent {
+    fn expedite(&self, work: Work) -> UrgencyGuard {
         let _ = work;
-        Urgent::default()
+        UrgencyGuard::default()
     }
 
     /// Hints that a large, long-lived, randomly accessed memory region would benefit from huge pages.

@@ -23,7 +23,7 @@ mod sort;
 mod tests;
 
 pub use queue::Queue;
-pub use sort::{sort_cold, sort_cold_by_key, sort_first, sort_long, sort_short, sort_unstable};
+pub use sort::{partial_sort, sort_cold, sort_cold_by_key, sort_long, sort_short, sort_unstable};
 
 /// A set in ascending order. Dereferences to a sorted slice.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

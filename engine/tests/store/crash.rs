@@ -71,7 +71,7 @@ impl Workload {
 
     /// Returns the number of writes that must survive the crash.
     fn min_surviving_writes(&self, progress: &Progress, mode: CrashMode, now: Duration) -> usize {
-        let acked = progress.acked.borrow();
+        let acked = progress.ack_times.borrow();
         match self.sync {
             Sync::EverySecond if mode.loses_power() => {
                 let last_second = now.saturating_sub(Duration::from_secs(1));
@@ -81,7 +81,7 @@ impl Workload {
         }
     }
 
-    /// Checks that `survivor` recovers to a prefix of `min_writes` to `max_writes` writes. Returns the prefix's length.
+    /// Checks that the crashed storage recovers to a prefix of `min_writes` to `max_writes` writes. Returns its length.
     fn check(&self, survivor: &FaultyStorage, min_writes: usize, max_writes: usize) -> usize {
         let mut recovered = self.recovered.borrow_mut();
         let entry = recovered.entry(digest(survivor));
@@ -131,7 +131,7 @@ impl Workload {
 fn digest(storage: &FaultyStorage) -> u64 {
     let mut hasher = DefaultHasher::new();
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
-        let copy = storage.survivor(mode);
+        let copy = storage.after_crash(mode);
         let contents = TestRuntime::new(0).block_on(copy.load()).unwrap();
         (contents.meta, contents.host_epoch, &contents.objects).hash(&mut hasher);
         for (object, _) in &contents.objects {
@@ -212,7 +212,11 @@ fn crash_at_operations(
         for mode in crash_modes(index * 3 + moment as u64) {
             case.0 = format!("{point:?}, {:?}, {mode:?}", ops[index as usize]);
             let min_writes = workload.min_surviving_writes(&progress, mode, now);
-            workload.check(&storage.restart(mode), min_writes, progress.submitted.get());
+            workload.check(
+                &storage.restart(mode),
+                min_writes,
+                progress.writes_started.get(),
+            );
         }
         workload.check_checkpoints(&progress);
     }
@@ -318,7 +322,7 @@ fn a_crash_during_recovery_loses_no_writes(kind: Kind) {
         let (progress, now, _) = workload.run(&storage);
         let first_mode = CrashMode::all([index]).nth(nth % 4).unwrap();
         let min_writes = workload.min_surviving_writes(&progress, first_mode, now);
-        let max_writes = progress.submitted.get();
+        let max_writes = progress.writes_started.get();
         let opened = storage.restart(first_mode);
         try_to_open(&opened, &workload).unwrap();
         for index in 0..opened.operations() {

@@ -70,10 +70,10 @@ struct Run {
     runtime: TestRuntime,
     sync: Sync,
     db: Option<Store>,
-    possible: PossibleValues,
-    rejected: u64,
-    unknown: u64,
-    failed: u64,
+    possible_values: PossibleValues,
+    rejected_count: u64,
+    unknown_count: u64,
+    failed_count: u64,
 }
 
 impl Run {
@@ -86,10 +86,10 @@ impl Run {
             runtime,
             sync,
             db: None,
-            possible: PossibleValues::default(),
-            rejected: 0,
-            unknown: 0,
-            failed: 0,
+            possible_values: PossibleValues::default(),
+            rejected_count: 0,
+            unknown_count: 0,
+            failed_count: 0,
         }
     }
 
@@ -116,12 +116,12 @@ impl Run {
     /// Counts an error, and checks that its kind is one that a storage failure may cause.
     fn record_error(&mut self, error: &Error) {
         use ErrorKind::{Failed, Full, ReadOnly, Unknown};
-        self.failed += 1;
+        self.failed_count += 1;
         let is_expected = matches!(error.kind(), Failed | Full | ReadOnly | Unknown);
         assert!(is_expected, "unexpected error kind: {error}");
     }
 
-    /// Performs one action, and keeps `possible` accurate whatever the outcome.
+    /// Performs one action, and keeps `possible_values` accurate whatever the outcome.
     async fn perform(&mut self, action: &Action) {
         let Some(db) = self.db.clone() else {
             return self.open().await;
@@ -133,7 +133,7 @@ impl Run {
             Action::Checkpoint => db.checkpoint(FaultyStorage::new()).await,
             Action::Read => {
                 let found = contents(&db).await;
-                found.map(|found| self.possible.check(&found, "during the fault"))
+                found.map(|found| self.possible_values.check(&found, "during the fault"))
             }
             Action::CloseAndOpen | Action::DropAndOpen => {
                 let closed = match action {
@@ -155,24 +155,24 @@ impl Run {
             Ok(()) => true,
             Err(error) => match error.kind() {
                 ErrorKind::Full | ErrorKind::ReadOnly => {
-                    self.rejected += 1;
+                    self.rejected_count += 1;
                     // The write was rejected, so only register its keys.
                     for change in changes {
                         if let Change::Put(key, _) = change {
-                            self.possible.values_of(key);
+                            self.possible_values.values_of(key);
                         }
                     }
                     return;
                 }
                 ErrorKind::Unknown => {
-                    self.unknown += 1;
+                    self.unknown_count += 1;
                     false
                 }
                 _ => panic!("unexpected write error: {error}"),
             },
         };
         for change in changes {
-            self.possible.record(change, is_certain);
+            self.possible_values.record(change, is_certain);
         }
     }
 
@@ -202,9 +202,9 @@ impl Run {
             db = self.db.clone().unwrap();
             db.write(&probe).await.unwrap();
         }
-        self.possible.record(&probe[0], true);
+        self.possible_values.record(&probe[0], true);
         let found = contents(&db).await.unwrap();
-        self.possible.check(&found, "after recovery");
+        self.possible_values.check(&found, "after recovery");
         // Allow background work to recover from its errors.
         self.runtime.sleep(Duration::from_secs(3)).await;
         db.flush().await.unwrap();
@@ -253,7 +253,10 @@ fn dry_run(kind: Kind, actions: &[Action], sync: Sync, delay_seed: Option<u64>) 
             run.perform(action).await;
         }
     });
-    assert_eq!((run.failed, run.rejected, run.unknown), (0, 0, 0));
+    assert_eq!(
+        (run.failed_count, run.rejected_count, run.unknown_count),
+        (0, 0, 0)
+    );
     let ops = run.storage.log();
     run.assert_survives_crash();
     ops
@@ -295,8 +298,8 @@ fn inject_faults(
                 }
                 run.assert_recovers(without_reopen).await;
             });
-            failures += run.rejected + run.unknown + run.failed;
-            unknown += run.unknown;
+            failures += run.rejected_count + run.unknown_count + run.failed_count;
+            unknown += run.unknown_count;
             run.assert_survives_crash();
         }
         println!("{mode}: {failures} failures, {unknown} of them of unknown outcome");
@@ -361,7 +364,7 @@ fn writes_resume_once_a_full_disk_has_free_space(kind: Kind) {
                 run.storage.set_capacity(None);
                 run.assert_recovers(true).await;
             });
-            rejected += run.rejected;
+            rejected += run.rejected_count;
             run.assert_survives_crash();
         }
         assert!(rejected > 100, "{rejected}");

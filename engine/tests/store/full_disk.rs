@@ -189,7 +189,7 @@ fn deleting_unflushable_values_frees_space() {
         let mut storage = storage();
         storage.set_capacity(Some(len.max(1 << 20) as u64 * 7 / 4));
         storage.set_plan(Plan::slow(seed, seed % 4 * 10));
-        let mut process = runtime.process();
+        let mut process = runtime.new_process();
         runtime.block_on(async {
             let mut db = open(&storage, &process).await.unwrap();
             db.put(b"first", b"stays").await.unwrap();
@@ -205,7 +205,7 @@ fn deleting_unflushable_values_frees_space() {
             if seed >= 6 {
                 process.kill();
                 storage = storage.restart(CrashMode::ProcessKilled);
-                process = runtime.process();
+                process = runtime.new_process();
                 db = open(&storage, &process).await.unwrap();
             }
             runtime.sleep(Duration::from_secs(5)).await;
@@ -253,7 +253,7 @@ fn flushing_memtables_together_preserves_snapshots() {
         assert_eq!(db.unflushed_bytes(), 0);
         let old = snapshot.get(b"large").await.unwrap();
         assert_eq!(old.unwrap(), value(100, 5000));
-        let survivor = storage.survivor(CrashMode::PowerLoss);
+        let survivor = storage.after_crash(CrashMode::PowerLoss);
         for db in [db, open(&survivor, &runtime).await.unwrap()] {
             assert_stored(&db, 1, len).await;
             assert_eq!(db.get(b"large").await.unwrap().unwrap(), value(101, 5000));
@@ -284,7 +284,7 @@ fn deletes_succeed_without_a_flush_after_the_wal_runs_out_of_space() {
             let count = fill(&db, len).await;
             db.delete(b"absent").await.unwrap();
             db.sync().await.unwrap();
-            let survivor = storage.survivor(CrashMode::PowerLoss);
+            let survivor = storage.after_crash(CrashMode::PowerLoss);
             for db in [db, open(&survivor, &runtime).await.unwrap()] {
                 assert_stored(&db, count, len).await;
                 db.close().await.unwrap();

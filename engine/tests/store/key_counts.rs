@@ -108,7 +108,7 @@ fn the_number_of_keys_is_exact_after_any_number_of_crashes() {
         let mut rng = XorShift(seed * 0x9E37_79B9);
         let mut model = BTreeMap::new();
         for _ in 0..8 {
-            let process = runtime.process();
+            let process = runtime.new_process();
             let node = open(&storage, &process, options());
             runtime.block_on(async {
                 // Writes made before recovery has corrected the counts must be counted too.
@@ -143,7 +143,7 @@ fn the_number_of_keys_is_exact_after_any_number_of_crashes() {
 fn stale_expiry_index_entries_after_replay_are_removed_when_due() {
     let runtime = TestRuntime::new(1);
     let mut storage = FaultyStorage::new();
-    let process = runtime.process();
+    let process = runtime.new_process();
     let node = open(&storage, &process, options());
     runtime.block_on(async {
         for i in 0..30 {
@@ -227,7 +227,7 @@ fn jittering_deadlines_keep_the_expiry_index_small() {
 #[test]
 fn replay_repeats_the_removal_of_expired_keys() {
     let runtime = TestRuntime::new(1);
-    let (process, storage) = (runtime.process(), FaultyStorage::new());
+    let (process, storage) = (runtime.new_process(), FaultyStorage::new());
     let large_options = || Options {
         memtable_bytes: None,
         segment_bytes: 1 << 20,

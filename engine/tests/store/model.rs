@@ -14,7 +14,7 @@ use crate::support::model::{Coverage, Subject, World, Write, key, operations, ru
 use crate::support::ranged::{BOUNDARIES, PlainMachine, RangedStore, put};
 use crate::support::store::{Kind, test_both_kinds};
 
-/// Runs `cases` test cases in worlds created by `world`, and returns their combined coverage.
+/// Runs `cases` test cases in environments created by `world`, and returns their combined coverage.
 fn check(kind: Kind, cases: u32, sync: Sync, world: impl Fn(u64) -> SimulatedWorld) -> Coverage {
     let coverage = RefCell::new(Coverage::default());
     let config = Config {
@@ -107,7 +107,7 @@ impl Subject<FaultyStorage, TestRuntime> for RangedStore {
 fn actions(write: &Write, now_ms: u64) -> Vec<(Vec<u8>, WriteOp)> {
     let (key_id, action) = match *write {
         Write::Put { key_id, len, seed } => (key_id, put(&value(len, seed), 0)),
-        Write::PutFor {
+        Write::PutWithTtl {
             key_id,
             len,
             seed,

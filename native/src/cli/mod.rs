@@ -61,9 +61,9 @@ impl Cli {
         }
         if let Some(config) = cli.server_config() {
             check_env_vars(std::env::vars_os().map(|(name, _)| name), config)?;
-            config.close_plain_port();
+            config.resolve_tls_only_port();
             notes.extend(config.check()?);
-            config.notes = notes;
+            config.warnings = notes;
         }
         Ok(cli)
     }

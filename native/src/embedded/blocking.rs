@@ -24,8 +24,8 @@ pub fn is_allowed() -> bool {
 }
 
 /// Allows the current thread to block until the returned guard is dropped.
-pub fn allow() -> Allowed {
-    Allowed {
+pub fn allow() -> AllowGuard {
+    AllowGuard {
         previous: ALLOWED.replace(true),
     }
 }
@@ -33,11 +33,14 @@ pub fn allow() -> Allowed {
 /// The guard returned by [`allow`]. Dropping it restores the thread's previous setting.
 #[must_use]
 #[derive(Debug)]
-pub struct Allowed {
+pub struct AllowGuard {
     previous: bool,
 }
 
-impl Drop for Allowed {
+#[doc(hidden)]
+pub type Allowed = AllowGuard;
+
+impl Drop for AllowGuard {
     fn drop(&mut self) {
         ALLOWED.set(self.previous);
     }

@@ -36,7 +36,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Job>,
-    idle: usize,
+    idle_threads: usize,
     threads: Vec<JoinHandle<()>>,
     is_closed: bool,
 }
@@ -89,7 +89,7 @@ impl Queue {
     pub fn submit(self: &Arc<Self>, job: impl FnOnce() + Send + 'static) {
         let job: Job = Box::new(job);
         let mut state = self.state.lock();
-        let busy = state.idle <= state.jobs.len();
+        let busy = state.idle_threads <= state.jobs.len();
         if !state.is_closed && busy && state.threads.len() < self.max_threads {
             self.start_thread(&mut state);
         }
@@ -107,7 +107,7 @@ impl Queue {
         self: &Arc<Self>,
         job: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Completion<T> {
-        let outcome = Arc::new(Mutex::new(Outcome {
+        let outcome = Arc::new(Mutex::new(ResultSlot {
             value: None,
             waker: None,
         }));
@@ -150,21 +150,21 @@ impl Queue {
             } else if state.is_closed {
                 return;
             } else {
-                state.idle += 1;
+                state.idle_threads += 1;
                 self.job_available.wait(&mut state);
-                state.idle -= 1;
+                state.idle_threads -= 1;
             }
         }
     }
 }
 
-struct Outcome<T> {
+struct ResultSlot<T> {
     value: Option<Result<T>>,
     waker: Option<Waker>,
 }
 
 /// A future of a job's result. Dropping it does not cancel the job.
-pub(crate) struct Completion<T>(Arc<Mutex<Outcome<T>>>);
+pub(crate) struct Completion<T>(Arc<Mutex<ResultSlot<T>>>);
 
 impl<T> Future for Completion<T> {
     type Output = Result<T>;

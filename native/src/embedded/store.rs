@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use trilith::{Batch, Db, Explanation, Options, Range, Result, Stats};
-use trilith_store::db::{BatchesOnly, Verified};
+use trilith_store::db::{BatchesOnly, VerifyReport};
 
 use crate::embedded::blocking;
 use crate::{FileStorage, NativeRuntime, block_on};
@@ -128,9 +128,9 @@ impl Store {
     #[inline]
     pub fn get_into(&self, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let immediate = {
-            // Read blocks on the calling thread.
+            // Let disk reads run on the calling thread.
             let _allowed = blocking::allow();
-            self.db.get_now(key, out)?
+            self.db.try_get(key, out)?
         };
         if let Some(found) = immediate {
             return Ok(found);
@@ -304,7 +304,7 @@ impl Store {
     ///
     /// # Errors
     /// See [`Db::verify`].
-    pub fn verify(&self) -> Result<Verified> {
+    pub fn verify(&self) -> Result<VerifyReport> {
         block_on(self.db.verify())
     }
 

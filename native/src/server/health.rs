@@ -31,7 +31,7 @@ pub async fn monitor(member: Member, shared: Arc<Shared>) {
     let mut skew = SkewWarning::default();
     let mut log = ReadinessLog::default();
     let mut was_single_node = false;
-    while member.expulsion().is_none() {
+    while member.expulsion_error().is_none() {
         if let Some(text) = skew.check(member.bus.clock_ahead_ms(), Instant::now()) {
             tracing::warn!("{text}");
         }

@@ -44,8 +44,8 @@ pub(crate) use config::describe;
 pub use config::file::template;
 pub(crate) use config::live::defaults;
 pub use config::{
-    AccessSettings, AppendFsync, ArchiveSettings, Config, LogFormat, LogLevel, Membership,
-    RecoverWhen,
+    AccessSettings, AppendFsync, ArchiveSettings, Config, LogFormat, LogLevel, MembershipSettings,
+    RecoveryTrigger,
 };
 #[cfg(feature = "operate")]
 pub(crate) use config::{cpu_count, mode_parser};
@@ -54,7 +54,7 @@ pub use member::Member;
 #[cfg(feature = "operate")]
 pub(crate) use member::clock_skew::{MAX_CLOCK_SKEW_MS, skew_message};
 pub use process::signals::signalled;
-pub use serve::connect_hint::Hint;
+pub use serve::connect_hint::ConnectHint;
 pub use serve::serve;
 pub use trilith_frontend::archive::ArchiveCommand;
 pub use trilith_frontend::info::format_size;
@@ -70,7 +70,7 @@ use process::notify::{ServiceState, notify};
 use process::task::{boxed, spawn};
 use shared::Shared;
 
-/// A startup that takes at least this long counts as an outage (ring rule 17).
+/// A slower startup counts as an outage, after which the writes of clients that have disconnected are dropped (ring rule 17).
 const SLOW_START_THRESHOLD: Duration = Duration::from_secs(1);
 
 /// With port 0, the maximum number of attempts to find a client port whose cluster bus port is also free.
@@ -180,8 +180,8 @@ impl Server {
     }
 
     /// Serves clients until `stop` completes or a client sends `SHUTDOWN`. Then transfers leadership to other nodes,
-    /// waits up to 10 seconds for connections to drain, and closes the store. Fails if the other members do not admit the
-    /// data directory.
+    /// waits up to 10 seconds for connections to drain, and closes the store. Fails if the other members reject the data
+    /// directory, for example as a stale copy.
     pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
             listeners,
@@ -202,14 +202,14 @@ impl Server {
         spawn(leaderless::run(member.clone(), shared.clone()));
         let (stepped_down_tx, stepped_down) = oneshot::channel();
         let sentinel_task = spawn(sentinel::run(member.clone(), shared.clone(), stepped_down));
-        spawn(lifecycle::maintain(member.clone(), shared.clone()));
+        spawn(lifecycle::run_maintenance(member.clone(), shared.clone()));
         if let Some(listener) = http {
             spawn(http::serve(listener, member.clone(), shared.clone()));
         }
         let mut accept_tasks = JoinSet::new();
         let serving = async {
             access::await_users(&shared).await;
-            // The port has been bound since startup, so clients may have sent writes and timed out.
+            // The port has been open since startup, so clients may have sent writes and timed out waiting for replies.
             if bound_at.elapsed() >= SLOW_START_THRESHOLD {
                 member.record_outage();
             }
@@ -246,7 +246,7 @@ impl Server {
         shared.drain(&member, None).await;
         users_task.abort();
         let closed = member.close().await;
-        match member.expulsion() {
+        match member.expulsion_error() {
             Some(failure) => Err(failure),
             None => closed.map_err(|error| Failure::from_close(&error)),
         }

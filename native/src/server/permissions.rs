@@ -7,13 +7,13 @@ use std::path::Path;
 
 /// Warns if unrelated users have access to a secret.
 #[cfg(unix)]
-pub(crate) fn warn_if_open_to_others(file: &Path) {
+pub(crate) fn warn_if_too_permissive(file: &Path) {
     // systemd restricts this directory to the service, and the mode bits of its files reflect an access control list.
     let credentials = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|path| !path.is_empty());
     if credentials.is_some_and(|directory| file.starts_with(directory)) {
         return;
     }
-    if let Some(access) = FileAccess::of(file).filter(FileAccess::is_open_to_others) {
+    if let Some(access) = FileAccess::of(file).filter(FileAccess::is_too_permissive) {
         tracing::warn!(
             file = %file.display(),
             "credentials file is accessible to other users; {}",
@@ -23,7 +23,7 @@ pub(crate) fn warn_if_open_to_others(file: &Path) {
 }
 
 #[cfg(not(unix))]
-pub(crate) fn warn_if_open_to_others(_file: &Path) {}
+pub(crate) fn warn_if_too_permissive(_file: &Path) {}
 
 /// Returns advice on making `file` readable, if its permissions deny read access.
 #[cfg(unix)]
@@ -71,7 +71,7 @@ impl FileAccess {
         })
     }
 
-    fn is_open_to_others(&self) -> bool {
+    fn is_too_permissive(&self) -> bool {
         // Kubernetes's `fsGroup` grants the group read access even if the process is root.
         let is_shared_by_root = self.file_uid == Self::ROOT_ID && self.file_gid != Self::ROOT_ID;
         let is_shared =
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_group_through_which_the_process_reads_may_have_access() {
+    fn group_access_is_accepted_only_if_the_process_needs_it() {
         for (uid, gid, mode, is_open) in [
             (0, 10001, 0o440, false),
             (1000, 10001, 0o640, false),
@@ -122,13 +122,13 @@ mod tests {
             (0, 10001, 0o644, true),
         ] {
             let access = in_container(uid, gid, mode);
-            assert_eq!(access.is_open_to_others(), is_open, "{uid}:{gid} {mode:o}");
+            assert_eq!(access.is_too_permissive(), is_open, "{uid}:{gid} {mode:o}");
         }
         let as_root = FileAccess {
             process_uid: 0,
             ..in_container(0, 10001, 0o440)
         };
-        assert!(!as_root.is_open_to_others());
+        assert!(!as_root.is_too_permissive());
     }
 
     #[test]

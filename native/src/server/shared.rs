@@ -10,7 +10,7 @@ use trilith_store::sorted::SortedSet;
 use super::Member;
 use super::cluster::HostRewriter;
 use super::config::{Config, Password, live};
-use super::net::cross_protocol::ForeignConnections;
+use super::net::cross_protocol::CrossProtocolCounter;
 use super::process::SystemHost;
 use super::sentinel_state::SentinelState;
 
@@ -27,7 +27,7 @@ pub struct Extension {
     /// The cluster node, for serving requests from other nodes.
     pub member: OnceLock<Member>,
     pub sentinel: SentinelState,
-    pub foreign: ForeignConnections,
+    pub cross_protocol: CrossProtocolCounter,
     /// Whether the wall clock has been too far from those of the other members for a while.
     pub is_clock_skewed: AtomicBool,
     pub rewrites: RewriteState,
@@ -62,7 +62,7 @@ pub fn new_shared(config: Config, port: u16) -> Shared {
         port,
         member: OnceLock::new(),
         sentinel: SentinelState::default(),
-        foreign: ForeignConnections::default(),
+        cross_protocol: CrossProtocolCounter::default(),
         is_clock_skewed: AtomicBool::new(false),
         rewrites: RewriteState::default(),
     };

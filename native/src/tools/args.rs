@@ -37,7 +37,7 @@ pub enum RestorePolicy {
 
 /// Options shared by `restore` and `import`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct LoadingArgs {
+pub struct LoadArgs {
     /// Mode of the data directory to create. Defaults to the mode of the source, and to `cluster` for Redis's files.
     #[arg(long, value_name = "MODE", value_parser = crate::server::mode_parser(), conflicts_with_all = SERVER_FLAGS)]
     pub mode: Option<Mode>,

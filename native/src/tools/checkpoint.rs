@@ -7,7 +7,7 @@ use super::data_dir::{MEMORY_BYTES, check_directory};
 use super::error::CliError;
 use super::output::print_line;
 use crate::block_on;
-use crate::embedded::files::draft::Draft;
+use crate::embedded::files::staging::StagingDir;
 use crate::server::data_dir::node_files;
 
 const AFTER_HELP: &str = "\
@@ -40,7 +40,7 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), CliError> {
     let (from, to) = (args.data.display(), args.to.display());
     block_on(async {
         check_directory(&args.data)?;
-        let draft = Draft::begin(&args.to).map_err(CliError::from_failure)?;
+        let draft = StagingDir::begin(&args.to).map_err(CliError::from_failure)?;
         let source = ReadOnlyDir::new(&args.data)?;
         let node = source.open(MEMORY_BYTES).await?;
         let created = node.store().db().checkpoint(draft.path()).await;

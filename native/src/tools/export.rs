@@ -17,9 +17,9 @@ use super::error::CliError;
 use super::output::progress::Bar;
 use super::output::{count, print_line};
 use crate::embedded::files::archive_dir::ArchiveDir;
-use crate::embedded::files::draft::Draft;
 use crate::embedded::files::durable::parent_dir;
 use crate::embedded::files::failure;
+use crate::embedded::files::staging::StagingDir;
 use crate::embedded::sys;
 use crate::server::data_dir::saved_map;
 use crate::server::{format_size, parse_rdb_version, parse_size};
@@ -88,7 +88,7 @@ pub fn export(args: &ExportArgs) -> Result<(), CliError> {
 async fn run(args: &ExportArgs, to_file: bool) -> Result<ExportStats, CliError> {
     let staging = match to_file {
         true => None,
-        false => Some(Draft::begin(&args.to).map_err(CliError::from_failure)?),
+        false => Some(StagingDir::begin(&args.to).map_err(CliError::from_failure)?),
     };
     let source = ReadOnlyDir::new(&args.from)?;
     let node = source.open(args.memory).await?;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::args::{LoadingArgs, MetadataArgs, SERVER_FLAGS};
+use super::args::{LoadArgs, MetadataArgs, SERVER_FLAGS};
 use super::error::CliError;
 use super::load::LoadRequest;
 use super::load::destination::DestinationSpec;
@@ -43,11 +43,11 @@ pub struct ImportArgs {
 
     /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
-    pub carried: MetadataArgs,
+    pub metadata: MetadataArgs,
 
     /// Options shared by `restore` and `import`.
     #[command(flatten)]
-    pub loading: LoadingArgs,
+    pub load: LoadArgs,
 }
 
 impl ImportArgs {
@@ -67,18 +67,18 @@ pub fn import(args: &ImportArgs) -> Result<(), CliError> {
         from: &args.source,
         request: LoadRequest {
             to: None,
-            skip_unsupported: args.loading.skip_unsupported,
+            skip_unsupported: args.load.skip_unsupported,
         },
         destination: DestinationSpec {
             into: args.into.clone(),
             address: args.address(),
-            memory: args.loading.memory,
-            mode: args.loading.mode,
+            memory: args.load.memory,
+            mode: args.load.mode,
         },
-        metadata_args: args.carried,
+        metadata_args: args.metadata,
         may_flush: args.allow_flush,
         must_be_empty: false,
-        as_json: args.loading.json,
+        as_json: args.load.json,
     };
     print_line(block_on(job.run())?)
 }

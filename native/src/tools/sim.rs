@@ -57,9 +57,9 @@ pub struct SimArgs {
     pub r: u8,
 
     /// Number of ranges, in cluster mode.
-    #[arg(long = "ranges", alias = "arcs", value_name = "RANGES")]
+    #[arg(long, alias = "arcs", value_name = "RANGES")]
     #[arg(default_value_t = 8)]
-    pub arcs: u32,
+    pub ranges: u32,
 
     /// Number of clients, each with one request in flight at a time.
     #[arg(long, default_value_t = 12)]
@@ -181,7 +181,7 @@ impl SimArgs {
             duration_ms: (self.seconds * 1000.0) as u64,
             nodes: self.nodes,
             quorum: Quorum::new(self.n, self.w, self.r).map_err(|error| error.to_string())?,
-            range_count: self.arcs,
+            range_count: self.ranges,
             faults,
             beyond_guarantees: self.beyond,
             schedule,
@@ -192,7 +192,7 @@ impl SimArgs {
             queues: self.queues,
             locks: self.locks,
             transactions: self.transactions,
-            warm: self.warm,
+            warm_restarts: self.warm,
             field_ttls: self.field_ttls,
             max_data: self.max_data,
         })
@@ -233,7 +233,7 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
         try_println!(
             "total: {} s simulated in {:.1} s on one core; {} operations, {} acknowledged, {} lost, {} stale",
             total.simulated_seconds as u64,
-            total.core_seconds,
+            total.real_seconds,
             total.operations,
             total.acknowledged,
             total.lost,
@@ -314,7 +314,7 @@ fn print_verdict(
 
 fn add(total: &mut Report, report: &Report) {
     total.simulated_seconds += report.simulated_seconds;
-    total.core_seconds += report.core_seconds;
+    total.real_seconds += report.real_seconds;
     total.operations += report.operations;
     total.acknowledged += report.acknowledged;
     total.lost += report.lost;
@@ -331,7 +331,7 @@ fn run_one(setup: &Setup) -> Report {
     let start = Instant::now();
     let mut report =
         Simulation::new(setup.clone()).run(|progress: &Progress| bar.set_position(progress.now_ms));
-    report.core_seconds = start.elapsed().as_secs_f64();
+    report.real_seconds = start.elapsed().as_secs_f64();
     bar.finish_and_clear();
     report
 }
@@ -350,18 +350,18 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
         report.seed,
         report.quorum,
         report.simulated_seconds,
-        report.simulated_seconds / report.core_seconds.max(1e-9),
+        report.simulated_seconds / report.real_seconds.max(1e-9),
         report.operations,
         report.acknowledged,
         report.lost,
         report.stale,
         report.popped,
-        report.locked,
+        report.lock_acquisitions,
         report.elections,
         report.snapshots,
         report.recovered,
         report.mismatches,
-        report.healed_ms,
+        report.recovery_ms,
         report.trace_hash
     )?;
     if setup.transactions > 0 {
@@ -378,7 +378,7 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
              requests failed, {} redirected",
             phase.name,
             phase.moved,
-            phase.copies,
+            phase.replicas,
             100.0 * phase.share,
             100.0 * phase.naive_share,
             phase.bytes,

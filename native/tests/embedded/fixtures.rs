@@ -132,7 +132,7 @@ fn versions() -> Vec<PathBuf> {
 
 #[test]
 #[ignore = "writes tests/fixtures, which is done once per version"]
-fn make_the_fixture_of_this_version() {
+fn write_fixture_for_this_version() {
     let path = fixtures().join(env!("CARGO_PKG_VERSION")).join("embedded");
     assert!(!path.exists(), "{} already exists", path.display());
     let store = open_with(path, options()).unwrap();
@@ -197,7 +197,7 @@ fn kind_of(path: &Path) -> Option<FileKind> {
 }
 
 /// Sets a file's format version to 9, and updates its checksum.
-fn raise_version(path: &Path, kind: FileKind) {
+fn set_future_version(path: &Path, kind: FileKind) {
     let mut bytes = fs::read(path).unwrap();
     let end = bytes.len();
     // The offsets are in docs/internals/format.md.
@@ -224,7 +224,7 @@ fn a_newer_format_is_rejected_with_the_file_name_and_left_unmodified() {
         let Some(kind) = kind_of(&path) else { continue };
         let copy = copy_of(&fixture);
         let newer_file = copy.path().join(path.file_name().unwrap());
-        raise_version(&newer_file, kind);
+        set_future_version(&newer_file, kind);
         let before = read_all_files(copy.path());
         let Err(error) = open_with(copy.path(), options()) else {
             panic!("{kind:?} of format 9 was opened");

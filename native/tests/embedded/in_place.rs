@@ -115,7 +115,7 @@ fn read_against_writes(read: fn(&Node) -> u64) {
     let (storage, runtime) = (FileStorage::new(directory.path()), NativeRuntime::new());
     let node = block_on(Node::open(storage, runtime, Arc::new(NoPeers), options)).unwrap();
     block_on(node.catch_up());
-    // EXISTS waits until the node owns its ranges. From then on, an MSET is atomic.
+    // EXISTS waits until the node appends to its ranges' logs directly (owns them). From then on, an MSET is atomic.
     let exists = node.execute(vec![Command::Exists(keys())], Consistency::default());
     assert_eq!(block_on(exists), [Reply::Int(0)]);
     write(&node, 1);
@@ -149,16 +149,16 @@ fn a_get_sees_a_whole_value() {
 }
 
 #[test]
-fn an_mget_sees_one_state() {
+fn mget_sees_a_consistent_snapshot() {
     read_against_writes(mget);
 }
 
 #[test]
-fn a_pin_keeps_its_state() {
+fn a_pinned_state_does_not_change() {
     read_against_writes(scan);
 }
 
 #[test]
-fn a_backup_has_one_state() {
+fn a_backup_is_a_consistent_snapshot() {
     read_against_writes(back_up);
 }

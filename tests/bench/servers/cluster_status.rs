@@ -18,7 +18,7 @@ const CONVERGE_TIMEOUT: Duration = Duration::from_secs(3_600);
 pub fn run_cli(cluster: &Cluster, arguments: &[&str]) -> io::Result<Vec<u8>> {
     let node = cluster.running().first().copied();
     let node = node.ok_or_else(|| io::Error::other("no node is running"))?;
-    let output = cluster.trilith(node, arguments)?;
+    let output = cluster.run_cli(node, arguments)?;
     if output.status.success() {
         return Ok(output.stdout);
     }
@@ -63,8 +63,8 @@ pub fn replicas_of(status: &Value, id: &str) -> Option<u64> {
 pub struct ProgressSample {
     /// The time since the operation started.
     pub seconds: f64,
-    pub in_place: u64,
-    pub moving: u64,
+    pub placed_ranges: u64,
+    pub moving_ranges: u64,
     pub sent_bytes: u64,
 }
 
@@ -89,8 +89,8 @@ pub fn await_converged(
         let metric = |name: &str| status["progress"][name].as_u64().unwrap_or(0);
         let sample = ProgressSample {
             seconds: since.elapsed().as_secs_f64(),
-            in_place: metric("in_place"),
-            moving: metric("moving"),
+            placed_ranges: metric("in_place"),
+            moving_ranges: metric("moving"),
             sent_bytes: metric("sent_bytes"),
         };
         on_sample(&sample);

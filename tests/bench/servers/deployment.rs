@@ -13,7 +13,7 @@ use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
 
 use crate::cluster_status;
 use crate::options::Appendfsync;
-use crate::programs::{Peer, Program, ProgramKind, Role, Setup, Topology};
+use crate::programs::{Competitor, Program, ProgramKind, Role, Setup, Topology};
 
 /// The number of processes in a replicated deployment.
 const NODES: usize = 3;
@@ -44,7 +44,9 @@ impl Deployment {
         let directory = tempfile::tempdir()?;
         let path = directory.path();
         let (mut servers, cluster) = match (program.kind, setup.topology) {
-            (ProgramKind::Peer(peer), _) => (start_peer(peer, program, setup, path)?, None),
+            (ProgramKind::Competitor(peer), _) => {
+                (start_competitor(peer, program, setup, path)?, None)
+            }
             (_, Topology::Single) => (vec![start_node(program, setup, path)?], None),
             _ => (Vec::new(), Some(start_cluster(program, setup, path)?)),
         };
@@ -54,7 +56,7 @@ impl Deployment {
         let addresses = match (&cluster, setup.topology) {
             (None, _) => vec![servers[0].address()],
             (Some(cluster), Topology::Standalone(role)) => vec![find_node(cluster, role)?],
-            // With one address, the result for a single key would depend on whether that node happens to lead its range.
+            // Use all nodes, or a single-key result would depend on whether the chosen node leads that key's range.
             (Some(cluster), _) => cluster.addresses(),
         };
         Ok(Self {
@@ -147,8 +149,8 @@ fn find_node(cluster: &Cluster, role: Role) -> io::Result<SocketAddr> {
 }
 
 /// Starts a server other than Trilith, followed by its replicas if the setup has any.
-fn start_peer(
-    peer: Peer,
+fn start_competitor(
+    peer: Competitor,
     program: &Program,
     setup: Setup,
     directory: &Path,
@@ -157,12 +159,12 @@ fn start_peer(
         let directory = directory.join(number.to_string());
         std::fs::create_dir(&directory)?;
         let mut arguments = Vec::from_iter(arguments.split(' '));
-        if peer != Peer::Kvrocks {
+        if peer != Competitor::Kvrocks {
             arguments.extend(["--save", ""]);
         }
-        Server::start_peer(&program.path, &directory, &arguments)
+        Server::start_competitor(&program.path, &directory, &arguments)
     };
-    let mut arguments = peer_arguments(peer, setup)?;
+    let mut arguments = competitor_args(peer, setup)?;
     let mut servers = vec![start(0, &arguments)?];
     arguments += &format!(" --replicaof 127.0.0.1 {}", servers[0].address().port());
     while setup.is_replicated() && servers.len() < NODES {
@@ -173,8 +175,8 @@ fn start_peer(
     Ok(servers)
 }
 
-fn peer_arguments(peer: Peer, setup: Setup) -> io::Result<String> {
-    if peer != Peer::Kvrocks {
+fn competitor_args(peer: Competitor, setup: Setup) -> io::Result<String> {
+    if peer != Competitor::Kvrocks {
         let options = "--appendonly yes --repl-diskless-sync-delay 0 --appendfsync";
         return Ok(format!("{options} {}", setup.appendfsync.name()));
     }

@@ -12,10 +12,10 @@ use crate::options::Appendfsync;
 
 /// The options of every comparison.
 #[derive(clap::Args)]
-pub struct Selection {
+pub struct ComparisonArgs {
     /// Servers to compare with [default: redis,valkey]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "LIST")]
-    against: Vec<Peer>,
+    against: Vec<Competitor>,
 
     /// Directories that contain their programs, in DIR, DIR/bin or DIR/*/bin [default: PATH]
     #[arg(long, value_delimiter = ',', value_name = "DIRS")]
@@ -32,7 +32,7 @@ pub struct Selection {
 
 /// A server other than Trilith.
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
-pub enum Peer {
+pub enum Competitor {
     Redis,
     Valkey,
     Kvrocks,
@@ -42,12 +42,12 @@ pub enum Peer {
 pub enum ProgramKind {
     Trilith,
     Baseline,
-    Peer(Peer),
+    Competitor(Competitor),
 }
 
 pub struct Program {
     pub kind: ProgramKind,
-    /// The display name, which for a peer includes its version.
+    /// The display name, which for a competitor includes its version.
     pub name: String,
     pub path: PathBuf,
 }
@@ -81,27 +81,27 @@ impl Setup {
         self.topology != Topology::Single
     }
 
-    fn supports(self, peer: Peer) -> bool {
+    fn supports(self, peer: Competitor) -> bool {
         match peer {
-            Peer::Redis | Peer::Valkey => self.memory_mib.is_none(),
-            Peer::Kvrocks => !self.is_replicated(),
+            Competitor::Redis | Competitor::Valkey => self.memory_mib.is_none(),
+            Competitor::Kvrocks => !self.is_replicated(),
         }
     }
 
-    fn default_peers(self) -> &'static [Peer] {
+    fn default_competitors(self) -> &'static [Competitor] {
         match (self.memory_mib, self.is_replicated()) {
-            (Some(_), _) => &[Peer::Kvrocks],
-            (None, true) => &[Peer::Redis],
-            (None, false) => &[Peer::Redis, Peer::Valkey],
+            (Some(_), _) => &[Competitor::Kvrocks],
+            (None, true) => &[Competitor::Redis],
+            (None, false) => &[Competitor::Redis, Competitor::Valkey],
         }
     }
 }
 
-impl Selection {
-    /// Returns Trilith, followed by at least one other program. A peer that is not installed is skipped with a warning.
+impl ComparisonArgs {
+    /// Returns Trilith, followed by at least one other program. Competitors that are not installed only cause a warning.
     pub fn find_programs(&self, setup: Setup) -> io::Result<Vec<Program>> {
         let peers = match &self.against[..] {
-            [] => setup.default_peers(),
+            [] => setup.default_competitors(),
             chosen => chosen,
         };
         if let Some(peer) = peers.iter().find(|peer| !setup.supports(**peer)) {
@@ -149,9 +149,9 @@ impl Selection {
     }
 }
 
-impl Peer {
-    /// Looks for the peer's program in `directory`. Checks the name that the program reports, because Valkey also installs
-    /// a `redis-server`.
+impl Competitor {
+    /// Looks for this server's program in `directory`. Checks the name that the program reports, because Valkey also
+    /// installs a `redis-server`.
     fn find_in(self, directory: &Path) -> Option<Program> {
         let (name, file) = match self {
             Self::Redis => ("Redis", "redis-server"),
@@ -165,7 +165,7 @@ impl Peer {
         let mut words = rest.split([' ', '=', '\n']);
         let version = words.find(|word| word.contains('.'))?;
         Some(Program {
-            kind: ProgramKind::Peer(self),
+            kind: ProgramKind::Competitor(self),
             name: format!("{name} {version}"),
             path,
         })
@@ -201,9 +201,9 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Returns one comparison for all peers and one for the baseline, omitting an empty group.
+    /// Returns one comparison for all competitors and one for the baseline, omitting an empty group.
     pub fn all(programs: &[Program]) -> Vec<Self> {
-        let is_peer = |index: &usize| matches!(programs[*index].kind, ProgramKind::Peer(_));
+        let is_peer = |index: &usize| matches!(programs[*index].kind, ProgramKind::Competitor(_));
         let (peers, baseline): (Vec<_>, Vec<_>) = (1..programs.len()).partition(is_peer);
         let groups = [peers, baseline].into_iter();
         let comparison = |others: Vec<usize>| {

@@ -12,7 +12,7 @@ use crate::deployment::Deployment;
 use crate::load::catalog::{GET_FIRST_KEY, GET_FIRST_SCORE, LEADERBOARD, SET_PIPELINED, Workload};
 use crate::load::{MAX_ITEMS, WorkloadClients};
 use crate::metrics::{BenchOutput, format_ms, format_thousands, median, to_ms};
-use crate::programs::{Comparison, Program, Selection, Setup, Topology, turn_order};
+use crate::programs::{Comparison, ComparisonArgs, Program, Setup, Topology, turn_order};
 use crate::progress::Progress;
 use crate::table::Table;
 
@@ -36,7 +36,7 @@ pub struct Options {
     leaderboard_rounds: u16,
 
     #[command(flatten)]
-    selection: Selection,
+    comparison: ComparisonArgs,
 }
 
 /// One restart scenario, which is one row of the table.
@@ -90,11 +90,11 @@ fn cases(options: &Options) -> Vec<Case> {
 
 pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let setup = Setup {
-        appendfsync: options.selection.appendfsync,
+        appendfsync: options.comparison.appendfsync,
         memory_mib: None,
         topology: Topology::Single,
     };
-    let programs = options.selection.find_programs(setup)?;
+    let programs = options.comparison.find_programs(setup)?;
     let servers: Vec<&str> = programs.iter().map(|program| &program.name[..]).collect();
     let comparison = &Comparison::all(&programs)[0];
     let cases = cases(options);

@@ -237,8 +237,8 @@ impl Cluster {
     }
 
     /// Runs `trilith cluster ARGUMENTS --at ADDRESS` with a node's address.
-    pub fn trilith(&self, number: usize, arguments: &[&str]) -> io::Result<Output> {
-        trilith(arguments, &self.address(number).to_string())
+    pub fn run_cli(&self, number: usize, arguments: &[&str]) -> io::Result<Output> {
+        run_cluster_cli(arguments, &self.address(number).to_string())
     }
 }
 
@@ -266,7 +266,7 @@ fn run_parallel<I: Send, O: Send>(
 }
 
 /// Runs `trilith cluster ARGUMENTS --at ADDRESS`, and waits for it to exit, without a timeout.
-pub fn trilith(arguments: &[&str], address: &str) -> io::Result<Output> {
+pub fn run_cluster_cli(arguments: &[&str], address: &str) -> io::Result<Output> {
     Command::new(binary()?)
         .arg("cluster")
         .args(arguments)

@@ -107,7 +107,7 @@ fn set_concurrent_moves(cluster: &Cluster, ranges: usize) -> io::Result<()> {
     let rate = ["rate", "--bytes-per-second", "1gb", "--at-once", &ranges];
     poll_for("the rate", Duration::from_secs(30), || {
         cluster
-            .trilith(0, &rate)
+            .run_cli(0, &rate)
             .ok()?
             .status
             .success()

@@ -60,7 +60,7 @@ impl Cluster {
         };
         let members = first["members"].as_array().map_or(&[][..], Vec::as_slice);
         let led = members.iter().filter_map(|row| row["masters"].as_u64());
-        // The meta range adds one.
+        // Add one for the meta range, which the members' leader counts exclude.
         let ranges = led.sum::<u64>() + 1;
         let is_current = |status: &Value| status["version"] == first["version"];
         let is_member = |&number: &usize| members.iter().any(|row| row["id"] == *self.id(number));

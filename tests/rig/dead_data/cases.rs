@@ -1,7 +1,7 @@
 //! A request for each command that reads, over the keys of [`load`](super::load).
 
-/// The hashes that `$hash` expands to. Their live fields are, in order: with and without a TTL, only with a TTL, a single
-/// one, and none.
+/// The hashes that `$hash` expands to. In order, they have: live fields with and without a TTL, only live fields with a TTL,
+/// one live field, and no live fields.
 const HASHES: [&str; 4] = ["{d}hash", "{d}timed", "{d}lone", "{d}void"];
 
 #[rustfmt::skip]

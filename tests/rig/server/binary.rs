@@ -29,8 +29,8 @@ fn build() -> io::Result<PathBuf> {
     if let Some(name) = profile.file_name().filter(|name| *name != "debug") {
         cargo.arg("--profile").arg(name);
     }
-    // Cargo set these variables for this test. The build script of `ring` depends on them, so each run would recompile the
-    // server.
+    // Remove the variables that Cargo set for this test. The `ring` crate's build script depends on them, so they would
+    // make each run recompile the server.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

@@ -20,11 +20,11 @@ pub use options::ServerOptions;
 use crate::ports::cluster_port;
 use crate::{Client, Reply, process};
 
-/// Also the resolution of restart times.
+/// The interval at which a server is polled, and therefore the resolution of measured restart times.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The time allowed for a server other than Trilith to start and load its files.
-const PEER_START_TIMEOUT: Duration = Duration::from_secs(60);
+const COMPETITOR_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time allowed for the children of a killed server to finish.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(300);
@@ -46,11 +46,15 @@ impl Server {
 
     /// Starts Redis, Valkey or Kvrocks on a free loopback port with its files in `directory`, and waits until it has loaded
     /// them.
-    pub fn start_peer(program: &Path, directory: &Path, arguments: &[&str]) -> io::Result<Self> {
+    pub fn start_competitor(
+        program: &Path,
+        directory: &Path,
+        arguments: &[&str],
+    ) -> io::Result<Self> {
         let port = cluster_port()?;
         let mut command = Command::new(program);
         command
-            // Set for rustc in .cargo/config.toml. Redis has the same allocator.
+            // .cargo/config.toml sets this for rustc's jemalloc, but it would also affect Redis's.
             .env_remove("MALLOC_CONF")
             // SORT ALPHA compares by the locale.
             .env("LC_ALL", "C")
@@ -58,7 +62,7 @@ impl Server {
             .arg(directory)
             .args(arguments);
         let (address, log) = ((Ipv4Addr::LOCALHOST, port), directory.join("redis.log"));
-        Self::spawn(command, address.into(), log, PEER_START_TIMEOUT)
+        Self::spawn(command, address.into(), log, COMPETITOR_START_TIMEOUT)
     }
 
     /// Runs `command` with its output in the file `log`, and waits until it replies to PING at `address`.

@@ -99,7 +99,7 @@ fn lose_and_recover(cluster: &mut Cluster, lost: &[usize]) -> String {
     })
     .unwrap();
 
-    let run = |args: &[&str]| cluster.trilith(survivor, args).unwrap();
+    let run = |args: &[&str]| cluster.run_cli(survivor, args).unwrap();
     let preview = run(&["recover", "all"]);
     assert_eq!(preview.status.code(), Some(2), "{preview:?}");
     let recovered = run(&["recover", "all", "--yes"]);
@@ -149,12 +149,12 @@ fn removing_a_node_before_recovery_suggests_the_recover_command() {
     let lost = cluster.id(0).to_owned();
     cluster.kill(0).unwrap();
     let output = poll_for("a rejection", TIMEOUT, || {
-        let removed = cluster.trilith(1, &["remove", &lost, "--yes"]).ok()?;
+        let removed = cluster.run_cli(1, &["remove", &lost, "--yes"]).ok()?;
         Some(output_text(&removed)).filter(|text| text.contains("which stores the cluster map"))
     })
     .unwrap();
     output.assert_contains(&["trilith cluster recover all"]);
-    let status = output_text(&cluster.trilith(1, &["status"]).unwrap());
+    let status = output_text(&cluster.run_cli(1, &["status"]).unwrap());
     status.assert_contains(&["trilith cluster recover all"]);
 }
 
@@ -167,7 +167,7 @@ fn an_unrelated_server_at_a_lost_nodes_address_is_not_mistaken_for_it() {
     let options = ServerOptions::default().port(cluster.address(0).port());
     let unrelated = options.start(&cluster.path().join("stranger")).unwrap();
     unrelated.connect().unwrap().assert_ok("SET k v");
-    let output = cluster.trilith(1, &["recover", "all"]).unwrap();
+    let output = cluster.run_cli(1, &["recover", "all"]).unwrap();
     assert_eq!(output.status.code(), Some(2), "{}", output_text(&output));
 }
 

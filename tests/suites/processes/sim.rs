@@ -83,22 +83,22 @@ fn assert_guarantees(setting: [&str; 3]) {
 }
 
 #[test]
-fn balanced_ranges_are_linearizable() {
+fn n3_w2_r2_is_linearizable() {
     assert_guarantees(["3", "2", "2"]);
 }
 
 #[test]
-fn ranges_with_the_safest_writes_are_linearizable() {
+fn n3_w3_r1_is_linearizable() {
     assert_guarantees(["3", "3", "1"]);
 }
 
 #[test]
-fn ranges_with_fast_writes_are_linearizable() {
+fn n3_w1_r3_is_linearizable() {
     assert_guarantees(["3", "1", "3"]);
 }
 
 #[test]
-fn losses_of_asynchronous_ranges_are_detected_and_recorded() {
+fn lost_writes_of_n3_w1_r1_are_detected_and_recorded() {
     let reports = run_setting(["3", "1", "1"]);
     for (replay, report) in &reports {
         // This also checks that each lost write is listed in a lost-writes file, unless a crash destroyed the record of it.
@@ -110,7 +110,7 @@ fn losses_of_asynchronous_ranges_are_detected_and_recorded() {
     assert!(total("unnamed") < total("lost"));
 }
 
-/// A single node takes the driver's local path, and runs transactions across ranges.
+/// A single node bypasses the replication protocol, and runs transactions across ranges.
 #[test]
 fn a_single_node_is_linearizable_in_either_mode() {
     for (seed, mode) in (first_seed()..).zip(["--mode standalone", "--ranges 256"]) {
@@ -125,7 +125,7 @@ fn a_single_node_is_linearizable_in_either_mode() {
 
 /// The cost of W = 1: writes that a partitioned leader acknowledged by itself are lost with its disk.
 #[test]
-fn fast_writes_lost_with_a_leaders_disk_are_detected() {
+fn w1_writes_lost_with_a_leaders_disk_are_detected() {
     let run = |seed: u64| {
         let args = format!(
             "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seed {seed}"
@@ -139,7 +139,7 @@ fn fast_writes_lost_with_a_leaders_disk_are_detected() {
 
 /// The cost of W = N: no write is accepted while a replica is down. All guarantees still hold.
 #[test]
-fn the_safest_writes_are_unavailable_while_a_replica_is_down() {
+fn w3_writes_are_unavailable_while_a_replica_is_down() {
     let with_outage = |w: &str, r: &str| {
         let setting = ["--nodes", "3", "--n", "3", "--w", w, "--r", r];
         let fault = ["--schedule", "crash@2000+16000:7", "--seconds", "20"];
@@ -157,8 +157,8 @@ fn the_safest_writes_are_unavailable_while_a_replica_is_down() {
     }
 }
 
-/// `tests/all` passes the binary of the workspace's test build, which has the mutations. Otherwise cargo builds the
-/// server alone, as for a release, and that binary must reject the option.
+/// `tests/all` passes the workspace's test build, which has the deliberate bugs that `--mutation` enables. Otherwise cargo
+/// builds the server alone, as for a release, and that binary must reject the option.
 #[test]
 fn a_mutation_is_detected_by_a_test_build_and_rejected_by_any_other() {
     let args = split_args("sim --mutation apply-uncommitted --faults none --seconds 2");

@@ -149,7 +149,7 @@ fn a_node_reports_how_much_a_truncated_wal_has_lost() -> io::Result<()> {
         client.call(&["SET", &format!("{{k}}{number}"), &format!("value-{number}")])?;
     }
     client.await_info("aof_buffer_length", "0")?;
-    // The buffer is emptied just before it is written.
+    // The AOF buffer is emptied just before its contents are written, so also wait for the file.
     let aof = data.join("archive/appendonlydir");
     wait_until("the AOF", TIMEOUT, || find(&aof, "aof", "value-9").is_ok());
     node.kill()?;

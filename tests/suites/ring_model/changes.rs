@@ -1,8 +1,8 @@
 //! Configuration changes (rule 8): changes of W and R, and growth from one voter to three.
 
 use crate::check::{EXHAUSTIVE, assert_holds};
-use crate::log::{Log, Payload::Empty, Payload::Joint};
-use crate::model::{Bounds, CHANGE_COMMITTED, RingModel};
+use crate::log::{Log, Payload::EnterJoint, Payload::Noop};
+use crate::model::{CHANGE_COMMITTED, Limits, RingModel};
 use crate::quorum::{Config, ReplicaSet};
 use crate::settings::with_leader;
 use crate::state::{Role, State};
@@ -15,7 +15,7 @@ pub fn single_voter(to: Config) -> State {
         r: 1,
     };
     let mut state = State::new([initial, to]);
-    let log = Log::of(&[(1, Empty)]);
+    let log = Log::of(&[(1, Noop)]);
     let leader = state.replica_mut(0);
     *leader = leader.in_term(1, Some(0)).with_log(log);
     leader.role = Role::Leader;
@@ -26,11 +26,11 @@ pub fn single_voter(to: Config) -> State {
     state
 }
 
-const BALANCED: Config = Config::three_voters(2, 2);
-const SAFEST: Config = Config::three_voters(3, 1);
-const FAST: Config = Config::three_voters(1, 3);
+const W2_R2: Config = Config::three_voters(2, 2);
+const W3_R1: Config = Config::three_voters(3, 1);
+const W1_R3: Config = Config::three_voters(1, 3);
 
-const BOUNDS: Bounds = Bounds {
+const LIMITS: Limits = Limits {
     max_term: 2,
     writes: 1,
     reads: 1,
@@ -41,9 +41,9 @@ const BOUNDS: Bounds = Bounds {
 };
 
 /// An initial state in which all replicas have stored the first leader's joint configuration entry.
-fn mid_change(configs: [Config; 2]) -> State {
+fn in_joint_config(configs: [Config; 2]) -> State {
     let mut state = with_leader(configs);
-    let log = Log::of(&[(1, Empty), (1, Joint)]);
+    let log = Log::of(&[(1, Noop), (1, EnterJoint)]);
     for replica in &mut state.replicas {
         *replica = replica.with_log(log);
     }
@@ -51,61 +51,61 @@ fn mid_change(configs: [Config; 2]) -> State {
     state
 }
 
-fn check_change(start: State, bounds: Bounds, depth: usize) {
+fn check_change(start: State, limits: Limits, depth: usize) {
     let [from, to] = start.configs;
-    let model = RingModel::new(start, bounds);
+    let model = RingModel::new(start, limits);
     let name = format!("{from} to {to}");
     assert_holds(&name, model, depth, &[CHANGE_COMMITTED]);
 }
 
 /// Checks every change between two of the settings with strong reads (W + R > N).
-fn check_quorum_changes(start: fn([Config; 2]) -> State, bounds: Bounds, depth: usize) {
-    for [one, other] in [[BALANCED, SAFEST], [BALANCED, FAST], [SAFEST, FAST]] {
-        check_change(start([one, other]), bounds, depth);
-        check_change(start([other, one]), bounds, depth);
+fn check_quorum_changes(start: fn([Config; 2]) -> State, limits: Limits, depth: usize) {
+    for [one, other] in [[W2_R2, W3_R1], [W2_R2, W1_R3], [W3_R1, W1_R3]] {
+        check_change(start([one, other]), limits, depth);
+        check_change(start([other, one]), limits, depth);
     }
 }
 
-fn check_growth(bounds: Bounds, depth: usize) {
-    for to in [BALANCED, SAFEST, FAST] {
-        check_change(single_voter(to), bounds, depth);
+fn check_growth(limits: Limits, depth: usize) {
+    for to in [W2_R2, W3_R1, W1_R3] {
+        check_change(single_voter(to), limits, depth);
     }
 }
 
 #[test]
 fn w_and_r_change_and_no_write_is_lost() {
-    let bounds = Bounds { reads: 0, ..BOUNDS };
-    check_quorum_changes(with_leader, bounds, 15);
+    let limits = Limits { reads: 0, ..LIMITS };
+    check_quorum_changes(with_leader, limits, 15);
 }
 
 #[test]
 fn w_and_r_change_under_strong_reads() {
-    check_quorum_changes(mid_change, BOUNDS, 10);
+    check_quorum_changes(in_joint_config, LIMITS, 10);
 }
 
 #[test]
 fn one_voter_becomes_three() {
-    check_growth(Bounds { reads: 0, ..BOUNDS }, EXHAUSTIVE);
-    check_growth(BOUNDS, 13);
+    check_growth(Limits { reads: 0, ..LIMITS }, EXHAUSTIVE);
+    check_growth(LIMITS, 13);
 }
 
 #[test]
 #[ignore = "takes many minutes, even in release"]
-fn changes_hold_in_larger_bounds() {
-    check_quorum_changes(with_leader, Bounds { reads: 0, ..BOUNDS }, EXHAUSTIVE);
-    check_quorum_changes(mid_change, BOUNDS, 15);
-    check_growth(BOUNDS, EXHAUSTIVE);
-    let with_process_crash = Bounds {
+fn changes_are_safe_with_larger_limits() {
+    check_quorum_changes(with_leader, Limits { reads: 0, ..LIMITS }, EXHAUSTIVE);
+    check_quorum_changes(in_joint_config, LIMITS, 15);
+    check_growth(LIMITS, EXHAUSTIVE);
+    let with_process_crash = Limits {
         process_crashes: 1,
-        ..BOUNDS
+        ..LIMITS
     };
-    check_quorum_changes(mid_change, with_process_crash, 12);
+    check_quorum_changes(in_joint_config, with_process_crash, 12);
     check_growth(with_process_crash, 15);
-    let with_machine_crash = Bounds {
+    let with_machine_crash = Limits {
         machine_crashes: 1,
         reads: 0,
-        ..BOUNDS
+        ..LIMITS
     };
-    check_change(with_leader([BALANCED, SAFEST]), with_machine_crash, 13);
-    check_change(with_leader([SAFEST, BALANCED]), with_machine_crash, 13);
+    check_change(with_leader([W2_R2, W3_R1]), with_machine_crash, 13);
+    check_change(with_leader([W3_R1, W2_R2]), with_machine_crash, 13);
 }

@@ -9,10 +9,10 @@ use crate::model::RingModel;
 
 pub struct Report {
     /// The violated `always` properties; `reached` has the satisfied `sometimes` properties.
-    pub failed: BTreeSet<&'static str>,
+    pub violated: BTreeSet<&'static str>,
     pub reached: BTreeSet<&'static str>,
     /// The length of the trace for each violated or reached property.
-    pub steps: BTreeMap<&'static str, usize>,
+    pub trace_lengths: BTreeMap<&'static str, usize>,
     pub counterexamples: String,
 }
 
@@ -28,24 +28,24 @@ pub fn explore(name: &str, model: RingModel, depth: usize, until: HasDiscoveries
         .target_max_depth(depth + 2)
         .spawn_bfs()
         .join();
-    let (mut failed, mut reached) = (BTreeSet::new(), BTreeSet::new());
-    let (mut steps, mut counterexamples) = (BTreeMap::new(), String::new());
+    let (mut violated, mut reached) = (BTreeSet::new(), BTreeSet::new());
+    let (mut trace_lengths, mut counterexamples) = (BTreeMap::new(), String::new());
     for (property, path) in checker.discoveries() {
         let actions = path.into_actions();
-        steps.insert(property, actions.len());
+        trace_lengths.insert(property, actions.len());
         if property.starts_with("reached") {
             reached.insert(property);
             continue;
         }
-        failed.insert(property);
+        violated.insert(property);
         counterexamples += &format!("\n{name}: violated: {property}\n");
         for (number, action) in actions.iter().enumerate() {
             counterexamples += &format!("  {}. {action:?}\n", number + 1);
         }
     }
     let reached_depth = checker.max_depth() - 1;
-    let extent = match failed.is_empty() {
-        false => format!("found after {steps:?}"),
+    let extent = match violated.is_empty() {
+        false => format!("found after {trace_lengths:?}"),
         true if reached_depth <= depth => format!("exhaustive, {reached_depth} steps deep"),
         true => format!("all within {depth} steps"),
     };
@@ -55,9 +55,9 @@ pub fn explore(name: &str, model: RingModel, depth: usize, until: HasDiscoveries
         start.elapsed().as_secs_f64(),
     );
     Report {
-        failed,
+        violated,
         reached,
-        steps,
+        trace_lengths,
         counterexamples,
     }
 }
@@ -68,7 +68,7 @@ pub const EXHAUSTIVE: usize = 1000;
 /// Asserts that every property holds and that the `to_reach` states are reached, so that the check is not vacuous.
 pub fn assert_holds(name: &str, model: RingModel, depth: usize, to_reach: &[&str]) {
     let report = explore(name, model, depth, HasDiscoveries::AnyFailures);
-    assert!(report.failed.is_empty(), "{}", report.counterexamples);
+    assert!(report.violated.is_empty(), "{}", report.counterexamples);
     for property in to_reach {
         assert!(report.reached.contains(property), "{name}: not {property}");
     }

@@ -11,7 +11,7 @@ impl Transition {
     pub fn active_config(&self, id: Id) -> ActiveConfig {
         let replica = self.state.replica(id);
         let log = match self.mutation {
-            Some(Mutation::ActOnCommit) => replica.log.prefix(replica.commit),
+            Some(Mutation::ConfigOnCommit) => replica.log.prefix(replica.commit),
             _ => replica.log,
         };
         self.state.config_for_log(log)
@@ -21,7 +21,7 @@ impl Transition {
     pub fn has_quorum(&self, id: Id, is_quorum: impl Fn(Config) -> bool) -> bool {
         let config = self.active_config(id);
         match (self.mutation, config.second) {
-            (Some(Mutation::NewSideOnly), Some(new)) => is_quorum(new),
+            (Some(Mutation::NewConfigOnly), Some(new)) => is_quorum(new),
             _ => config.all(is_quorum),
         }
     }
@@ -34,9 +34,11 @@ impl Transition {
             return None;
         }
         match last_change(replica.log) {
-            None if self.is_mutated(Mutation::SkipJointConfig) => Some(Payload::Leave),
-            None => Some(Payload::Joint),
-            Some((index, Payload::Joint)) if index <= replica.commit => Some(Payload::Leave),
+            None if self.is_mutated(Mutation::SkipJointConfig) => Some(Payload::LeaveJoint),
+            None => Some(Payload::EnterJoint),
+            Some((index, Payload::EnterJoint)) if index <= replica.commit => {
+                Some(Payload::LeaveJoint)
+            }
             Some(_) => None,
         }
     }

@@ -9,15 +9,15 @@ pub type Term = u8;
 #[repr(u8)]
 pub enum Payload {
     /// The no-op entry that begins a term (rule 3).
-    Empty = 1,
+    Noop = 1,
     /// The client's first write, of the value 1.
     WriteOne = 2,
     /// The client's second write, of the value 2.
     WriteTwo = 3,
     /// Enters the joint configuration (rule 8).
-    Joint = 4,
+    EnterJoint = 4,
     /// Leaves the joint configuration for the new one.
-    Leave = 5,
+    LeaveJoint = 5,
 }
 
 impl Payload {
@@ -26,7 +26,7 @@ impl Payload {
         match self {
             Self::WriteOne => Some(1),
             Self::WriteTwo => Some(2),
-            Self::Empty | Self::Joint | Self::Leave => None,
+            Self::Noop | Self::EnterJoint | Self::LeaveJoint => None,
         }
     }
 
@@ -39,11 +39,11 @@ impl Payload {
 
     fn from_code(code: u8) -> Self {
         match code {
-            1 => Self::Empty,
+            1 => Self::Noop,
             2 => Self::WriteOne,
             3 => Self::WriteTwo,
-            4 => Self::Joint,
-            _ => Self::Leave,
+            4 => Self::EnterJoint,
+            _ => Self::LeaveJoint,
         }
     }
 }
@@ -102,7 +102,7 @@ impl Log {
         let at = self.last_index();
         assert!(
             at < Self::MAX_LEN,
-            "the bounds of a model keep its logs short"
+            "the limits of a model keep its logs short"
         );
         let byte = u64::from(entry.term << 4 | entry.payload as u8);
         Self(self.0 | byte << (8 * at))

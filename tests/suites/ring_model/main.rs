@@ -1,14 +1,13 @@
-//! A model of replication rules 1 to 5, 8 and 9 for one range with three replicas, checked exhaustively within bounds.
+//! Bounded model checking of rules 1 to 5, 8 and 9 of docs/internals/ring.md, for one range with three replicas.
 //!
-//! The rules are in `transition.rs`, `reads.rs`, `configuration.rs` and `amnesia.rs`, the quorums in `quorum.rs`, and the
-//! properties in `model.rs`. `settings.rs` and `changes.rs` check them within bounds; `mutants.rs` breaks one rule at a
-//! time.
+//! The rules are in `transition.rs`, `reads.rs`, `configuration.rs` and `crashes.rs`, the quorums in `quorum.rs`, and the
+//! properties in `model.rs`. `settings.rs` and `changes.rs` check them; `mutants.rs` breaks one rule at a time.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod amnesia;
 mod changes;
 mod check;
 mod configuration;
+mod crashes;
 mod history;
 mod log;
 mod model;

@@ -1,4 +1,4 @@
-//! The model's enabled actions within its bounds, and its safety and reachability properties.
+//! The model's enabled actions, the limits on an execution, and the safety and reachability properties.
 
 use stateright::{Model, Property};
 
@@ -22,7 +22,7 @@ pub const CHANGE_COMMITTED: &str = "reached: a change of the configuration is co
 
 /// Limits on the actions of an execution. They also bound the messages and the logs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Bounds {
+pub struct Limits {
     pub max_term: Term,
     pub writes: u8,
     pub reads: u8,
@@ -38,7 +38,7 @@ pub struct Bounds {
 #[derive(Clone, Debug)]
 pub struct RingModel {
     pub start: State,
-    pub bounds: Bounds,
+    pub limits: Limits,
     pub mutation: Option<Mutation>,
 }
 
@@ -57,10 +57,10 @@ pub enum Action {
 }
 
 impl RingModel {
-    pub fn new(start: State, bounds: Bounds) -> Self {
+    pub fn new(start: State, limits: Limits) -> Self {
         Self {
             start,
-            bounds,
+            limits,
             mutation: None,
         }
     }
@@ -82,7 +82,7 @@ impl RingModel {
                     log,
                     commit,
                 } = *message
-                    && self.bounds.partial_appends
+                    && self.limits.partial_appends
                 {
                     let prefixes = (1..log.last_index()).map(|length| Message::Append {
                         term,
@@ -98,14 +98,14 @@ impl RingModel {
 
     fn add_client_actions(&self, state: &State, id: Id, actions: &mut Vec<Action>) {
         let replica = state.replica(id);
-        let next_write = (1..=self.bounds.writes).find(|v| !state.history.has_begun_write(*v));
+        let next_write = (1..=self.limits.writes).find(|v| !state.history.has_begun_write(*v));
         if let Some(value) = next_write
             && replica.role == Role::Leader
         {
             actions.push(Action::Write(id, value));
         }
         let next_read =
-            (0..self.bounds.reads).find(|read| state.reads[usize::from(*read)] == Read::Unsent);
+            (0..self.limits.reads).find(|read| state.reads[usize::from(*read)] == Read::Unsent);
         if let Some(read) = next_read {
             let may_read = replica.has_committed_in_its_term()
                 || self.mutation == Some(Mutation::ReadBeforeOwnTerm);
@@ -119,7 +119,7 @@ impl RingModel {
         let transition = self.transition(state);
         for (read, number) in state.reads.iter().zip(0..) {
             if let Read::Ready { index } = *read
-                && index <= transition.applied(id)
+                && index <= transition.applied_index(id)
             {
                 actions.push(Action::ServeRead(id, number));
             }
@@ -127,10 +127,10 @@ impl RingModel {
     }
 
     fn add_crashes(&self, state: &State, id: Id, actions: &mut Vec<Action>) {
-        if state.process_crashes < self.bounds.process_crashes {
+        if state.process_crashes < self.limits.process_crashes {
             actions.push(Action::CrashProcess(id));
         }
-        if state.machine_crashes < self.bounds.machine_crashes {
+        if state.machine_crashes < self.limits.machine_crashes {
             let logs = state.replica(id).surviving_logs();
             actions.extend(logs.into_iter().map(|log| Action::CrashMachine(id, log)));
         }
@@ -149,17 +149,17 @@ impl Model for RingModel {
         self.add_deliveries(state, actions);
         for id in 0..REPLICAS {
             let replica = state.replica(id);
-            if replica.stored < replica.log.last_index() {
+            if replica.stored_index < replica.log.last_index() {
                 actions.push(Action::StoreLog(id));
             }
             self.add_client_actions(state, id, actions);
             let transition = self.transition(state);
             let change = transition.next_change(id);
-            if let Some(payload) = change.filter(|_| self.bounds.config_change) {
+            if let Some(payload) = change.filter(|_| self.limits.config_change) {
                 actions.push(Action::ChangeConfig(id, payload));
             }
             if replica.role != Role::Leader
-                && replica.ballot.term < self.bounds.max_term
+                && replica.ballot.term < self.limits.max_term
                 && transition.active_config(id).has_member(id)
             {
                 actions.push(Action::Campaign(id));
@@ -223,17 +223,17 @@ impl Model for RingModel {
                         .any(|value| state.history.read_values().any(|read| read == value))
             }),
         ];
-        if self.bounds.machine_crashes > 0 {
+        if self.limits.machine_crashes > 0 {
             properties.push(Property::sometimes(FLAG_CLEARED, |_, state: &State| {
                 state.machine_crashes > 0 && state.replicas.iter().all(|r| !r.flagged)
             }));
-        } else if !self.bounds.config_change {
+        } else if !self.limits.config_change {
             properties.push(Property::always(ON_W_DISKS, is_on_w_disks));
         }
-        if self.bounds.config_change {
+        if self.limits.config_change {
             properties.push(Property::sometimes(CHANGE_COMMITTED, |_, state: &State| {
                 let mut entries = state.observed.committed.entries();
-                entries.any(|entry| entry.payload == Payload::Leave)
+                entries.any(|entry| entry.payload == Payload::LeaveJoint)
             }));
         }
         properties
@@ -258,7 +258,7 @@ fn logs_match(_: &RingModel, state: &State) -> bool {
 fn is_on_w_disks(_: &RingModel, state: &State) -> bool {
     let mut acknowledged = state.history.acknowledged();
     acknowledged.all(|value| {
-        let stored = state.replicas.iter().map(|r| r.log.prefix(r.stored));
+        let stored = state.replicas.iter().map(|r| r.log.prefix(r.stored_index));
         let holders = stored.filter(|log| log.contains_value(value));
         holders.count() >= usize::from(state.configs[0].w)
     })

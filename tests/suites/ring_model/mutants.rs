@@ -6,36 +6,36 @@ use std::collections::BTreeSet;
 use stateright::HasDiscoveries;
 
 use crate::check::explore;
-use crate::log::{Log, Payload::Empty, Payload::WriteOne, Payload::WriteTwo};
+use crate::log::{Log, Payload::Noop, Payload::WriteOne, Payload::WriteTwo};
 use crate::model::{
-    Bounds, LEADERS_COMPLETE, LINEARIZABLE, NO_LOST_WRITES, ON_W_DISKS, ONE_LEADER, RingModel,
+    LEADERS_COMPLETE, LINEARIZABLE, Limits, NO_LOST_WRITES, ON_W_DISKS, ONE_LEADER, RingModel,
     STATES_AGREE,
 };
 use crate::mutation::Mutation::{self, *};
 use crate::quorum::{Config, ReplicaSet};
-use crate::settings::{elected, fixed_config, with_leader};
+use crate::settings::{elected_state, fixed_config, with_leader};
 use crate::state::{Message, Role, State};
 
 /// Deep enough for every mutant. The search stops at the first counterexample.
 const MAX_DEPTH: usize = 16;
 
-fn assert_caught(mutation: Mutation, start: State, bounds: Bounds, property: &'static str) {
+fn assert_caught(mutation: Mutation, start: State, limits: Limits, property: &'static str) {
     let name = format!("{mutation:?}");
-    let original = RingModel::new(start, bounds);
+    let original = RingModel::new(start, limits);
     let mutant = RingModel {
         mutation: Some(mutation),
         ..original.clone()
     };
     let caught = HasDiscoveries::AllOf(BTreeSet::from([property]));
     let report = explore(&name, mutant, MAX_DEPTH, caught);
-    assert!(report.failed.contains(property), "{name} was not caught");
-    let depth = report.steps[property];
+    assert!(report.violated.contains(property), "{name} was not caught");
+    let depth = report.trace_lengths[property];
     let report = explore("  unmodified", original, depth, HasDiscoveries::AnyFailures);
-    assert!(report.failed.is_empty(), "{}", report.counterexamples);
+    assert!(report.violated.is_empty(), "{}", report.counterexamples);
 }
 
-/// Two leaders, one write, one read.
-const SMALL: Bounds = Bounds {
+/// Limits an execution to two leaders, one write and one read.
+const SMALL_LIMITS: Limits = Limits {
     max_term: 2,
     writes: 1,
     reads: 1,
@@ -45,36 +45,49 @@ const SMALL: Bounds = Bounds {
     partial_appends: false,
 };
 
-const NO_READS: Bounds = Bounds { reads: 0, ..SMALL };
+const NO_READS: Limits = Limits {
+    reads: 0,
+    ..SMALL_LIMITS
+};
 
 #[test]
 fn rule_1_a_vote_is_synced_before_it_is_sent() {
-    let bounds = Bounds {
+    let limits = Limits {
         max_term: 1,
         process_crashes: 1,
-        ..Bounds::default()
+        ..Limits::default()
     };
     let start = State::new(fixed_config(2, 2));
-    assert_caught(VoteBeforeSync, start, bounds, ONE_LEADER);
+    assert_caught(VoteBeforeSync, start, limits, ONE_LEADER);
 }
 
 #[test]
 fn rule_1_an_entry_is_stored_before_it_counts() {
-    let bounds = Bounds {
+    let limits = Limits {
         process_crashes: 1,
         ..NO_READS
     };
-    assert_caught(AckBeforeStoring, elected(2, 2), bounds, NO_LOST_WRITES);
+    assert_caught(
+        AckBeforeStoring,
+        elected_state(2, 2),
+        limits,
+        NO_LOST_WRITES,
+    );
 }
 
 #[test]
-fn rule_2_an_election_needs_e_votes() {
-    assert_caught(ElectByMajority, elected(1, 3), NO_READS, NO_LOST_WRITES);
+fn rule_2_an_election_needs_an_election_quorum() {
+    assert_caught(
+        ElectByMajority,
+        elected_state(1, 3),
+        NO_READS,
+        NO_LOST_WRITES,
+    );
 }
 
 #[test]
 fn rule_2_an_acknowledgement_needs_w_replicas() {
-    assert_caught(AcknowledgeByC, elected(3, 1), NO_READS, ON_W_DISKS);
+    assert_caught(AckAtCommitQuorum, elected_state(3, 1), NO_READS, ON_W_DISKS);
 }
 
 /// As in figure 8 of the Raft paper: one replica alone has an entry of term 1, and another alone has an entry of term 2.
@@ -87,41 +100,64 @@ fn rule_3_only_entries_of_the_current_term_are_committed_by_counting() {
         replica.in_term(2, None),
         replica.in_term(2, None).with_log(Log::of(&[(2, WriteTwo)])),
     ];
-    let bounds = Bounds {
+    let limits = Limits {
         max_term: 4,
         partial_appends: true,
-        ..Bounds::default()
+        ..Limits::default()
     };
-    assert_caught(CountOlderTerms, start, bounds, LEADERS_COMPLETE);
+    assert_caught(CountOlderTerms, start, limits, LEADERS_COMPLETE);
 }
 
 #[test]
 fn rule_3_a_leader_commits_in_its_term_before_it_reads() {
-    assert_caught(ReadBeforeOwnTerm, elected(2, 2), SMALL, LINEARIZABLE);
+    assert_caught(
+        ReadBeforeOwnTerm,
+        elected_state(2, 2),
+        SMALL_LIMITS,
+        LINEARIZABLE,
+    );
 }
 
 #[test]
-fn rule_4_only_what_is_committed_is_applied() {
-    assert_caught(ApplyBeforeCommit, elected(2, 2), SMALL, STATES_AGREE);
+fn rule_4_only_committed_entries_are_applied() {
+    assert_caught(
+        ApplyBeforeCommit,
+        elected_state(2, 2),
+        SMALL_LIMITS,
+        STATES_AGREE,
+    );
 }
 
 #[test]
 fn rule_4_reads_are_not_dirty() {
-    let bounds = Bounds { reads: 2, ..SMALL };
-    assert_caught(ApplyBeforeCommit, elected(2, 2), bounds, LINEARIZABLE);
+    let limits = Limits {
+        reads: 2,
+        ..SMALL_LIMITS
+    };
+    assert_caught(ApplyBeforeCommit, elected_state(2, 2), limits, LINEARIZABLE);
 }
 
 #[test]
 fn rule_5_a_strong_read_is_confirmed() {
-    assert_caught(ReadUnconfirmed, elected(2, 2), SMALL, LINEARIZABLE);
+    assert_caught(
+        ReadUnconfirmed,
+        elected_state(2, 2),
+        SMALL_LIMITS,
+        LINEARIZABLE,
+    );
 }
 
 #[test]
 fn rule_5_only_confirmations_after_the_read_count() {
-    assert_caught(OldConfirmation, elected(2, 2), SMALL, LINEARIZABLE);
+    assert_caught(
+        OldConfirmation,
+        elected_state(2, 2),
+        SMALL_LIMITS,
+        LINEARIZABLE,
+    );
 }
 
-const CONFIG_CHANGE: Bounds = Bounds {
+const CONFIG_CHANGE: Limits = Limits {
     config_change: true,
     ..NO_READS
 };
@@ -138,33 +174,38 @@ fn rule_8_a_change_goes_through_a_joint_configuration() {
 
 #[test]
 fn rule_8_a_joint_configuration_needs_both_quorums() {
-    assert_caught(NewSideOnly, lowering_w(), CONFIG_CHANGE, NO_LOST_WRITES);
+    assert_caught(NewConfigOnly, lowering_w(), CONFIG_CHANGE, NO_LOST_WRITES);
 }
 
 /// A replica that has both entries of the change must obey them even after a crash has reset its commit index.
 #[test]
 fn rule_8_a_configuration_is_in_effect_when_it_is_appended() {
-    let bounds = Bounds {
+    let limits = Limits {
         process_crashes: 1,
         ..CONFIG_CHANGE
     };
-    assert_caught(ActOnCommit, lowering_w(), bounds, NO_LOST_WRITES);
+    assert_caught(ConfigOnCommit, lowering_w(), limits, NO_LOST_WRITES);
 }
 
-const MACHINE_CRASH: Bounds = Bounds {
+const MACHINE_CRASH: Limits = Limits {
     machine_crashes: 1,
     ..NO_READS
 };
 
 #[test]
 fn rule_9_a_flagged_replica_does_not_vote() {
-    assert_caught(FlaggedVotes, elected(2, 2), MACHINE_CRASH, NO_LOST_WRITES);
+    assert_caught(
+        FlaggedVotes,
+        elected_state(2, 2),
+        MACHINE_CRASH,
+        NO_LOST_WRITES,
+    );
 }
 
-/// Initially, one replica is flagged, and the response to its probe is in flight.
+/// Initially, one replica is flagged for possible data loss, and the response to its probe is in flight.
 #[test]
 fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
-    let mut start = elected(2, 2);
+    let mut start = elected_state(2, 2);
     start.replicas[2].nonce = 1;
     start.replicas[2].flagged = true;
     start.send(Message::ProbeResponse {
@@ -181,18 +222,18 @@ fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
 fn rule_9_only_the_leaders_own_log_clears_the_flag() {
     let mut start = State::new(fixed_config(2, 2));
     start.replicas = start.replicas.map(|r| r.in_term(2, Some(1)));
-    let log = Log::of(&[(2, Empty)]);
+    let log = Log::of(&[(2, Noop)]);
     let leader = &mut start.replicas[1];
     *leader = leader.with_log(log);
     leader.role = Role::Leader;
     leader.matched[1] = 1;
-    let stale_log = Log::of(&[(1, Empty), (1, WriteTwo)]);
+    let stale_log = Log::of(&[(1, Noop), (1, WriteTwo)]);
     start.replicas[2] = start.replicas[2].with_log(stale_log);
     start.observed.leaders = [0, 0b100, 0b010, 0, 0, 0, 0, 0].map(ReplicaSet);
     start.send_append(1);
-    let bounds = Bounds {
+    let limits = Limits {
         max_term: 3,
         ..MACHINE_CRASH
     };
-    assert_caught(ClearByLength, start, bounds, NO_LOST_WRITES);
+    assert_caught(UnflagByLength, start, limits, NO_LOST_WRITES);
 }

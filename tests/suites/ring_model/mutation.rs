@@ -6,10 +6,10 @@ pub enum Mutation {
     VoteBeforeSync,
     /// Rule 1: a follower acknowledges an append before it is stored.
     AckBeforeStoring,
-    /// Rule 2: a majority elects a leader although E is larger.
+    /// Rule 2: a majority elects a leader although the election quorum is larger.
     ElectByMajority,
-    /// Rule 2: a write is acknowledged once C replicas have it, although W is larger.
-    AcknowledgeByC,
+    /// Rule 2: a write is acknowledged once a commit quorum has it, although W is larger.
+    AckAtCommitQuorum,
     /// Rule 3: entries of older terms are committed by counting.
     CountOlderTerms,
     /// Rule 3: a leader reads before it has committed an entry of its own term.
@@ -23,13 +23,13 @@ pub enum Mutation {
     /// Rule 8: the new configuration replaces the old one without a joint configuration.
     SkipJointConfig,
     /// Rule 8: only the new side of a joint configuration counts.
-    NewSideOnly,
+    NewConfigOnly,
     /// Rule 8: a configuration is in effect when it is committed, not when it is appended.
-    ActOnCommit,
-    /// Rule 9: the vote of a flagged replica counts like any other.
+    ConfigOnCommit,
+    /// Rule 9: the vote of a replica that may have lost entries counts like any other.
     FlaggedVotes,
-    /// Rule 9: a response with an old nonce clears the flag.
+    /// Rule 9: a probe response with an old nonce clears the data-loss flag.
     AnyNonce,
-    /// Rule 9: the flag is cleared once the log is long enough, regardless of its contents.
-    ClearByLength,
+    /// Rule 9: the data-loss flag is cleared once the log is long enough, regardless of its contents.
+    UnflagByLength,
 }

@@ -10,11 +10,11 @@ impl Message {
         match *self {
             Self::RequestVote { from, .. }
             | Self::Append { from, .. }
-            | Self::Confirm { from, .. }
+            | Self::ConfirmRequest { from, .. }
             | Self::Probe { from, .. } => from != id,
             Self::Vote { to, .. }
             | Self::Ack { to, .. }
-            | Self::Confirmed { to, .. }
+            | Self::ConfirmResponse { to, .. }
             | Self::ProbeResponse { to, .. } => to == id,
         }
     }
@@ -64,8 +64,8 @@ impl State {
                 let leader = self.replica(to);
                 leader.leads(term) && leader.matched[usize::from(from)] < matched
             }
-            Message::Confirm { term, from, read } => is_awaited(from, term, read),
-            Message::Confirmed { term, to, read, .. } => is_awaited(to, term, read),
+            Message::ConfirmRequest { term, from, read } => is_awaited(from, term, read),
+            Message::ConfirmResponse { term, to, read, .. } => is_awaited(to, term, read),
             Message::Probe { from, nonce } => {
                 let prober = self.replica(from);
                 prober.flagged && prober.nonce == nonce

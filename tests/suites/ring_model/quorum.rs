@@ -91,7 +91,7 @@ impl Config {
         self.n() - self.election_quorum() + 1
     }
 
-    pub fn members_among(self, set: ReplicaSet) -> u8 {
+    pub fn count_members(self, set: ReplicaSet) -> u8 {
         self.members.intersection(set).count()
     }
 }

@@ -26,21 +26,21 @@ pub struct Replica {
     pub durable_ballot: Ballot,
     pub log: Log,
     /// The last index that survives a process crash.
-    pub stored: Index,
+    pub stored_index: Index,
     /// The last index that is certain to survive a machine crash. Any prefix of the later entries may survive too.
-    pub synced: Index,
+    pub synced_index: Index,
     /// The log before its last truncation. Until the truncation is synced, a machine crash may undo it.
-    pub before_truncation: Log,
+    pub pre_truncation_log: Log,
     /// Whether the replica may have lost entries that it has acknowledged (rule 9).
     pub flagged: bool,
     /// Incremented for each probe after a crash, to detect stale responses.
     pub nonce: u8,
-    /// The leader's last index from the response to the current nonce. Matching the log up to it clears the flag.
+    /// The leader's last index, from the response to the latest probe. Matching the log up to it clears `flagged`.
     pub catch_up_index: Option<Index>,
 
     // Volatile state, lost in a crash.
     pub role: Role,
-    /// A candidate's votes from unflagged replicas; `flagged_votes` has the others.
+    /// A candidate's votes from intact replicas; `flagged_votes` has those from replicas that may have lost entries.
     pub votes: ReplicaSet,
     pub flagged_votes: ReplicaSet,
     /// A leader's match index for each replica.
@@ -76,14 +76,14 @@ pub enum Message {
         matched: Index,
     },
     /// Broadcast by a leader to confirm its leadership for one read.
-    Confirm { term: Term, from: Id, read: u8 },
-    Confirmed {
+    ConfirmRequest { term: Term, from: Id, read: u8 },
+    ConfirmResponse {
         term: Term,
         from: Id,
         to: Id,
         read: u8,
     },
-    /// Broadcast by a flagged replica to find the leader.
+    /// Broadcast by a replica that may have lost entries, to find the leader.
     Probe { from: Id, nonce: u8 },
     ProbeResponse {
         term: Term,
@@ -122,8 +122,8 @@ pub struct Observations {
     pub diverged: bool,
     /// The leaders of each term.
     pub leaders: [ReplicaSet; 8],
-    /// The maximum number of simultaneously flagged replicas. Rule 9 tolerates one; acknowledged writes tolerate fewer than
-    /// W.
+    /// The maximum number of replicas that were flagged for possible data loss at once. Rule 9 tolerates one; acknowledged
+    /// writes survive fewer than W.
     pub max_flagged: u8,
     pub linearizable: bool,
 }
@@ -155,8 +155,8 @@ impl Replica {
     /// Returns the replica with this log, fully stored and synced.
     pub fn with_log(mut self, log: Log) -> Self {
         self.log = log;
-        self.stored = log.last_index();
-        self.synced = self.stored;
+        self.stored_index = log.last_index();
+        self.synced_index = self.stored_index;
         self
     }
 
@@ -201,7 +201,7 @@ impl State {
         let [old, new] = self.configs;
         let (first, second) = match last_change(log) {
             None => (old, None),
-            Some((_, Payload::Joint)) => (old, Some(new)),
+            Some((_, Payload::EnterJoint)) => (old, Some(new)),
             Some(_) => (new, None),
         };
         ActiveConfig { first, second }
@@ -235,6 +235,6 @@ impl State {
 pub fn last_change(log: Log) -> Option<(Index, Payload)> {
     (1..=log.last_index()).rev().find_map(|index| {
         let payload = log.get(index)?.payload;
-        matches!(payload, Payload::Joint | Payload::Leave).then_some((index, payload))
+        matches!(payload, Payload::EnterJoint | Payload::LeaveJoint).then_some((index, payload))
     })
 }

@@ -18,9 +18,9 @@ impl Permutation {
             let replica = state.replica(*id);
             let is_member = state.configs.map(|config| config.members.contains(*id));
             let votes_for_itself = replica.ballot.vote == Some(*id);
-            let messages: u32 = state.network.iter().map(|m| involvement(m, *id)).sum();
+            let messages: u32 = state.network.iter().map(|m| role_fingerprint(m, *id)).sum();
             let election = (replica.ballot.term, replica.log, replica.role);
-            let progress = (replica.commit, replica.stored, replica.flagged);
+            let progress = (replica.commit, replica.stored_index, replica.flagged);
             let key = (election, progress, is_member, votes_for_itself);
             (key, messages, *id)
         });
@@ -44,11 +44,11 @@ impl Permutation {
         match &mut message {
             Message::RequestVote { from, .. }
             | Message::Append { from, .. }
-            | Message::Confirm { from, .. }
+            | Message::ConfirmRequest { from, .. }
             | Message::Probe { from, .. } => *from = self.id(*from),
             Message::Vote { from, to, .. }
             | Message::Ack { from, to, .. }
-            | Message::Confirmed { from, to, .. } => {
+            | Message::ConfirmResponse { from, to, .. } => {
                 *from = self.id(*from);
                 *to = self.id(*to);
             }
@@ -82,7 +82,7 @@ impl Permutation {
 }
 
 /// A fingerprint of a replica's role in a message, independent of replica ids.
-fn involvement(message: &Message, id: Id) -> u32 {
+fn role_fingerprint(message: &Message, id: Id) -> u32 {
     let score = |from: Id, kind: u32, term: u8, length: u8| {
         u32::from(from == id) * (kind << 12 | u32::from(term) << 6 | u32::from(length))
     };
@@ -98,8 +98,8 @@ fn involvement(message: &Message, id: Id) -> u32 {
             term,
             matched,
         } => score(from, 17, term, matched) + score(to, 29, term, matched),
-        Message::Confirm { from, term, .. } => score(from, 37, term, 0),
-        Message::Confirmed { from, to, term, .. } => {
+        Message::ConfirmRequest { from, term, .. } => score(from, 37, term, 0),
+        Message::ConfirmResponse { from, to, term, .. } => {
             score(from, 43, term, 0) + score(to, 53, term, 0)
         }
         Message::Probe { from, nonce } => score(from, 61, 0, nonce),
@@ -150,12 +150,12 @@ impl Hash for State {
 
 #[test]
 fn permuted_states_have_the_same_hash() {
-    use crate::settings::elected;
+    use crate::settings::elected_state;
     use crate::transition::Transition;
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
     let mut transition = Transition {
-        state: elected(2, 2),
+        state: elected_state(2, 2),
         mutation: None,
     };
     transition.begin_read(0, 0);

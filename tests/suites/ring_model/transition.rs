@@ -87,7 +87,7 @@ impl Transition {
         });
     }
 
-    /// Whether the replica's vote is marked as flagged. Such a vote counts only in a unanimous election (rule 9).
+    /// Whether the vote is flagged for possible data loss. Such a vote counts only in a unanimous election (rule 9).
     fn votes_as_flagged(&self, id: Id) -> bool {
         self.replica(id).flagged && !self.is_mutated(Mutation::FlaggedVotes)
     }
@@ -103,8 +103,8 @@ impl Transition {
         }
     }
 
-    /// Whether the candidate has E votes (rule 2), or all votes including flagged ones (rule 9), on each side of the
-    /// configuration.
+    /// Whether the candidate has an election quorum (rule 2), or a unanimous vote if some voters may have lost entries
+    /// (rule 9), on each side of the configuration.
     fn is_elected(&self, id: Id) -> bool {
         let replica = self.replica(id);
         let all = ReplicaSet(replica.votes.0 | replica.flagged_votes.0);
@@ -113,7 +113,7 @@ impl Transition {
                 true => side.n() / 2 + 1,
                 false => side.election_quorum(),
             };
-            side.members_among(replica.votes) >= needed || side.members_among(all) == side.n()
+            side.count_members(replica.votes) >= needed || side.count_members(all) == side.n()
         })
     }
 
@@ -122,15 +122,15 @@ impl Transition {
         let term = replica.ballot.term;
         replica.role = Role::Leader;
         (replica.votes, replica.flagged_votes) = Default::default();
-        // As the leader it trivially matches the leader's log, so a sync clears its flag.
+        // As the leader it trivially matches the leader's log, so a sync clears its data-loss flag.
         if replica.flagged {
             replica.sync_and_unflag();
         }
-        replica.matched[usize::from(id)] = replica.stored;
+        replica.matched[usize::from(id)] = replica.stored_index;
         let leaders = &mut self.state.observed.leaders[usize::from(term)];
         *leaders = leaders.with(id);
-        // Rule 3: a term begins with an empty entry.
-        self.append(id, Payload::Empty);
+        // Rule 3: a term begins with a no-op entry.
+        self.append(id, Payload::Noop);
     }
 
     // Replication.
@@ -151,10 +151,10 @@ impl Transition {
     /// Completes the replica's pending appends. They are then stored, but not necessarily synced.
     pub fn store_log(&mut self, id: Id) {
         let replica = self.replica_mut(id);
-        replica.stored = replica.log.last_index();
+        replica.stored_index = replica.log.last_index();
         if replica.role == Role::Leader {
-            replica.matched[usize::from(id)] = replica.stored;
-            self.advance(id);
+            replica.matched[usize::from(id)] = replica.stored_index;
+            self.advance_commit(id);
         }
     }
 
@@ -167,13 +167,13 @@ impl Transition {
         replica.role = Role::Follower;
         replica.adopt_log(log);
         if stores_first {
-            replica.stored = replica.log.last_index();
+            replica.stored_index = replica.log.last_index();
         }
         let matched = log.last_index();
         self.try_unflag(id, matched);
         self.commit_to(id, commit.min(matched));
         self.apply_early(id);
-        // Rule 9: a flagged replica counts towards no quorum, so it sends no acknowledgement.
+        // Rule 9: a replica that may have lost entries counts towards no quorum, so it sends no acknowledgement.
         if !self.replica(id).flagged {
             self.send(Message::Ack {
                 term,
@@ -189,19 +189,19 @@ impl Transition {
         if replica.leads(term) {
             let match_index = &mut replica.matched[usize::from(from)];
             *match_index = matched.max(*match_index);
-            self.advance(id);
+            self.advance_commit(id);
         }
     }
 
-    /// Commits the entries that C replicas have stored, and acknowledges the writes that W have stored.
-    fn advance(&mut self, id: Id) {
+    /// Commits the entries that a commit quorum has stored, and acknowledges the writes that W replicas have stored.
+    fn advance_commit(&mut self, id: Id) {
         let replica = self.replica(id);
         let (term, log) = (replica.ballot.term, replica.log);
         // Rule 3: count replicas only for entries of the current term. Earlier entries commit with them.
         let counts_older = self.is_mutated(Mutation::CountOlderTerms);
         let is_committed = |&index: &Index| {
-            let holders = replica.holders(index);
-            let is_quorum = |side: Config| side.members_among(holders) >= side.commit_quorum();
+            let holders = replica.replicas_with(index);
+            let is_quorum = |side: Config| side.count_members(holders) >= side.commit_quorum();
             (log.term_at(index) == term || counts_older) && self.has_quorum(id, is_quorum)
         };
         let new = (replica.commit + 1..=log.last_index()).rfind(is_committed);
@@ -220,13 +220,13 @@ impl Transition {
             let Some(value) = value.filter(|v| self.state.history.is_write_pending(*v)) else {
                 continue;
             };
-            let holders = replica.holders(index);
+            let holders = replica.replicas_with(index);
             let has_quorum = self.has_quorum(id, |side| {
-                let needed = match self.is_mutated(Mutation::AcknowledgeByC) {
+                let needed = match self.is_mutated(Mutation::AckAtCommitQuorum) {
                     true => side.commit_quorum(),
                     false => side.w,
                 };
-                side.members_among(holders) >= needed
+                side.count_members(holders) >= needed
             });
             // Only the replica that accepted the write, while it still leads that term, can reply to the client.
             if has_quorum && replica.log.term_at(index) == replica.ballot.term {
@@ -289,12 +289,12 @@ impl Transition {
                 matched,
                 ..
             } => self.on_ack(id, term, from, matched),
-            Message::Confirm { term, from, read } => self.on_confirm(id, term, from, read),
-            Message::Confirmed {
+            Message::ConfirmRequest { term, from, read } => self.on_confirm(id, term, from, read),
+            Message::ConfirmResponse {
                 term, from, read, ..
             } => {
                 if self.replica(id).leads(term) {
-                    self.confirm(id, read, from);
+                    self.record_confirmation(id, read, from);
                 }
             }
             Message::Probe { from, nonce } => self.on_probe(id, from, nonce),
@@ -320,17 +320,17 @@ impl Replica {
         }
         let common = self.log.common_prefix_len(log);
         if common < self.log.last_index() {
-            self.before_truncation = self.log;
+            self.pre_truncation_log = self.log;
         }
-        self.stored = self.stored.min(common);
-        self.synced = self.synced.min(common);
-        // This lowers the commit index only if W + E <= N, in which case rule 10 replaces the replica.
+        self.stored_index = self.stored_index.min(common);
+        self.synced_index = self.synced_index.min(common);
+        // The commit index drops only if write and election quorums need not overlap. Rule 10 then rebuilds the replica.
         self.commit = self.commit.min(common);
         self.log = log;
     }
 
     /// The replicas whose match index at this leader is at least `index`.
-    pub fn holders(&self, index: Index) -> ReplicaSet {
+    pub fn replicas_with(&self, index: Index) -> ReplicaSet {
         ReplicaSet::matching(|id| self.matched[usize::from(id)] >= index)
     }
 }

@@ -55,7 +55,7 @@ fn imports_within<'c, 'a>(library: &'c Crate<'a>, parent: &[&str]) -> Vec<Import
     imports
 }
 
-/// Reports the cycles of more than `limit` modules. Each file counts as its ancestor whose path has `depth` segments.
+/// Reports the cycles of more than `limit` modules. Files are grouped by the first `depth` segments of their module path.
 fn cycles(imports: &[Import<'_, '_>], depth: usize, limit: usize) -> Vec<Violation> {
     let name = |module: &Module<'_>| module.path[..depth.min(module.path.len())].join("::");
     let mut edges: BTreeMap<String, BTreeMap<String, &Import<'_, '_>>> = BTreeMap::new();
@@ -242,7 +242,7 @@ fn every_form_of_import_closes_a_cycle() {
 
 #[test]
 fn cycles_are_found_among_directories_and_among_files() {
-    // The files form a chain, which returns to the directory where it started.
+    // The files have no cycle, but their directories do.
     let directories = [
         ("mod.rs", "pub struct Top(a::first::First);"),
         ("a/mod.rs", ""),
@@ -255,7 +255,7 @@ fn cycles_are_found_among_directories_and_among_files() {
         driver_cycle_messages(&directories),
         ["a cycle of 4 modules (at most 3): driver, a, b, c"]
     );
-    // Two directories hide a cycle of four files.
+    // A cycle of four files spans only two directories.
     let files = [
         ("mod.rs", ""),
         ("a/mod.rs", "pub use x::X;"),

@@ -67,7 +67,7 @@ fn dead_links(files: &[SourceFile]) -> Vec<Violation> {
 }
 
 /// Finds references to missing pages in comments and messages, which name pages by their path from the root.
-fn dead_mentions(files: &[SourceFile]) -> Vec<Violation> {
+fn dead_references(files: &[SourceFile]) -> Vec<Violation> {
     let is_in_path = |c: char| c.is_alphanumeric() || "/-_.#".contains(c);
     let mut violations = Vec::new();
     for file in files.iter().filter(|file| !file.path.ends_with(".md")) {
@@ -95,7 +95,7 @@ fn links_resolve() {
 
 #[test]
 fn mentioned_pages_exist() {
-    enforce(dead_mentions);
+    enforce(dead_references);
 }
 
 #[test]
@@ -111,5 +111,5 @@ fn missing_files_and_headings_are_found() {
         assert_eq!(dead_links(&files).len(), dead, "{text}");
     }
     let comment = fake_file("a.rs", &format!("// See docs/{}.md.", "nowhere"));
-    assert_eq!(dead_mentions(&[comment]).len(), 1);
+    assert_eq!(dead_references(&[comment]).len(), 1);
 }

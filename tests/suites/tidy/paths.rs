@@ -240,7 +240,7 @@ impl<'a> Crate<'a> {
             _ => (from, path),
         };
         for (index, name) in path.iter().enumerate().filter(|(_, name)| **name != "*") {
-            // An item that a macro defines is visible only through the paths that refer to it.
+            // The tokenizer cannot see items that macros define, so assume that an unknown name in another module is one.
             let is_from_macro = !std::ptr::eq(module, from) && !module.imported.contains_key(name);
             let found = self.look_up(module, name, index + 1 == path.len(), hops);
             match found.or(is_from_macro.then_some(Target::Item(module, name)))? {

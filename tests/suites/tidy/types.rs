@@ -62,7 +62,7 @@ fn field_counts<'a>(tokens: &[Token<'a>]) -> Vec<(Token<'a>, usize)> {
     found
 }
 
-fn wide_types(files: &[SourceFile]) -> Vec<Violation> {
+fn types_with_many_fields(files: &[SourceFile]) -> Vec<Violation> {
     let (library, driver) = (
         Crate::containing(DRIVER_DIR, files),
         module_path(DRIVER_DIR),
@@ -101,7 +101,7 @@ fn implemented_types<'a>(module: &Module<'a>) -> Vec<Path<'a>> {
     found
 }
 
-fn scattered_types(files: &[SourceFile]) -> Vec<Violation> {
+fn types_in_many_files(files: &[SourceFile]) -> Vec<Violation> {
     let (library, driver) = (
         Crate::containing(DRIVER_DIR, files),
         module_path(DRIVER_DIR),
@@ -134,12 +134,12 @@ fn scattered_types(files: &[SourceFile]) -> Vec<Violation> {
 
 #[test]
 fn the_drivers_types_have_few_fields() {
-    enforce(wide_types);
+    enforce(types_with_many_fields);
 }
 
 #[test]
 fn the_drivers_types_are_implemented_in_few_files() {
-    enforce(scattered_types);
+    enforce(types_in_many_files);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn fields_are_counted_in_structs_and_variants() {
     ] {
         let violations = |directory: &str, count| {
             let text = format!("{start}{}{end}", field.repeat(count));
-            wide_types(&[fake_file(&format!("{directory}/a.rs"), &text)]).len()
+            types_with_many_fields(&[fake_file(&format!("{directory}/a.rs"), &text)]).len()
         };
         assert_eq!(violations(DRIVER_DIR, MAX_FIELDS), 0, "{start}");
         assert_eq!(violations(DRIVER_DIR, MAX_FIELDS + 1), 1, "{start}");
@@ -172,7 +172,7 @@ fn inherent_impls_are_counted_by_type_and_file() {
     let violations = |text: &str, count| {
         let mut files = vec![fake_file(&format!("{DRIVER_DIR}/mod.rs"), "struct A;")];
         files.extend((0..count).map(|n| fake_file(&format!("{DRIVER_DIR}/f{n}.rs"), text)));
-        scattered_types(&files).len()
+        types_in_many_files(&files).len()
     };
     for text in [
         "use super::A;\nimpl A {}\nimpl A {}",

@@ -22,17 +22,17 @@ pub fn predecessors(operators: &[Operator<'_>]) -> Result<Vec<Vec<usize>>> {
                 ..Block::default()
             }),
             Operator::If { .. } => open_blocks.push(Block {
-                condition: Some(at),
+                if_position: Some(at),
                 ..Block::default()
             }),
             Operator::Else => {
-                predecessors[at + 1].extend(open_blocks[innermost].condition.take());
+                predecessors[at + 1].extend(open_blocks[innermost].if_position.take());
                 depths.push(0);
             }
             Operator::End => {
                 let block = open_blocks.remove(innermost);
                 predecessors[block.loop_start.unwrap_or(at)].extend(block.branches);
-                predecessors[at].extend(block.condition);
+                predecessors[at].extend(block.if_position);
             }
             Operator::Br { relative_depth } | Operator::BrIf { relative_depth } => {
                 depths.push(*relative_depth)
@@ -69,7 +69,7 @@ fn falls_through(operator: &Operator<'_>) -> bool {
 struct Block {
     loop_start: Option<usize>,
     /// The position of the `if`, until its `else`.
-    condition: Option<usize>,
+    if_position: Option<usize>,
     /// The positions of the branches to this block.
     branches: Vec<usize>,
 }

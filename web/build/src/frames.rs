@@ -1,5 +1,5 @@
-//! Shortens the code that releases a function's stack frame. LLVM adds the frame's size to the frame pointer, and that size
-//! interrupts what would otherwise be the same bytes in every function.
+//! Makes function epilogues identical, so that they compress better. LLVM restores the stack pointer by adding the frame's
+//! size to the frame pointer, and that size differs between functions.
 
 use wasmparser::Operator::{
     self, End, GlobalGet, GlobalSet, I32Add, I32Const, I32Sub, LocalGet, LocalTee,

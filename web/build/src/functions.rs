@@ -1,4 +1,4 @@
-//! The functions of an encoded module, for the passes that choose indexes. walrus and wasm-opt choose their own.
+//! Decodes and re-encodes functions for passes that assign function or local indexes, which walrus would renumber.
 
 use std::convert::Infallible;
 
@@ -13,7 +13,7 @@ use crate::Result;
 pub struct Functions<'a> {
     wasm: &'a [u8],
     /// Imported functions have the lowest indexes.
-    pub imported: usize,
+    pub import_count: usize,
     pub defined: Vec<Function<'a>>,
 }
 
@@ -25,7 +25,7 @@ pub struct Function<'a> {
 
 /// A decoded function body.
 pub struct Code<'a> {
-    pub parameters: usize,
+    pub parameter_count: usize,
     /// The types of the locals by index, starting with the parameters.
     pub locals: Vec<ValType>,
     pub operators: Vec<Operator<'a>>,
@@ -34,14 +34,14 @@ pub struct Code<'a> {
 impl<'a> Function<'a> {
     pub fn decode(&self) -> Result<Code<'a>> {
         let mut locals = self.signature.params().to_vec();
-        let parameters = locals.len();
+        let parameter_count = locals.len();
         for group in self.body.get_locals_reader()? {
             let (count, ty) = group?;
             locals.extend((0..count).map(|_| ty));
         }
         let operators = self.body.get_operators_reader()?.into_iter();
         Ok(Code {
-            parameters,
+            parameter_count,
             locals,
             operators: operators.collect::<Result<_, _>>()?,
         })
@@ -50,7 +50,7 @@ impl<'a> Function<'a> {
 
 impl Code<'_> {
     pub fn encode(&self) -> Result<wasm_encoder::Function> {
-        let locals = RoundtripReencoder.val_types(self.locals[self.parameters..].to_vec())?;
+        let locals = RoundtripReencoder.val_types(self.locals[self.parameter_count..].to_vec())?;
         let mut function = wasm_encoder::Function::new_with_locals_types(locals);
         for operator in &self.operators {
             function.instruction(&instruction(operator)?);
@@ -77,7 +77,7 @@ pub fn local_of<'a>(operator: &'a mut Operator<'_>) -> Option<&'a mut u32> {
 impl<'a> Functions<'a> {
     pub fn parse(wasm: &'a [u8]) -> Result<Self> {
         let (mut signatures, mut type_indexes) = (Vec::new(), Vec::new());
-        let (mut imported, mut defined) = (0, Vec::new());
+        let (mut import_count, mut defined) = (0, Vec::new());
         for payload in Parser::new(0).parse_all(wasm) {
             match payload? {
                 Payload::TypeSection(types) => {
@@ -87,7 +87,7 @@ impl<'a> Functions<'a> {
                 }
                 Payload::ImportSection(imports) => {
                     for import in imports.into_imports() {
-                        imported += usize::from(matches!(import?.ty, TypeRef::Func(_)));
+                        import_count += usize::from(matches!(import?.ty, TypeRef::Func(_)));
                     }
                 }
                 Payload::FunctionSection(section) => {
@@ -106,7 +106,7 @@ impl<'a> Functions<'a> {
         }
         Ok(Self {
             wasm,
-            imported,
+            import_count,
             defined,
         })
     }

@@ -8,7 +8,7 @@ use crate::{Result, flow};
 
 pub struct LiveRange {
     pub ty: ValType,
-    pub start: Start,
+    pub initial_value: InitialValue,
     /// The positions of the range's reads and writes, ascending. Never empty.
     pub accesses: Vec<usize>,
     /// The indexes of the ranges that are live at the same time. May have duplicates.
@@ -17,7 +17,7 @@ pub struct LiveRange {
 
 /// The source of a range's first value.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Start {
+pub enum InitialValue {
     Parameter(u32),
     /// The default value of a declared local.
     Zero,
@@ -25,8 +25,8 @@ pub enum Start {
 }
 
 impl LiveRange {
-    /// Moves the range to the local `index`.
-    pub fn rename(&self, code: &mut Code<'_>, index: u32) {
+    /// Rewrites the range's accesses to use the local `index`.
+    pub fn assign_local(&self, code: &mut Code<'_>, index: u32) {
         for &at in &self.accesses {
             if let Some(local) = local_of(&mut code.operators[at]) {
                 *local = index;
@@ -57,7 +57,7 @@ struct Analysis<'a> {
     predecessors: Vec<Vec<usize>>,
     /// A union-find forest whose trees are the ranges. The root is the first access.
     parents: Vec<usize>,
-    /// By position: the last local that was found to be live after the operator, and a read of it.
+    /// For each operator: the last local that was found to be live after it, and a read of that local.
     live_after: Vec<Option<(u32, usize)>>,
     /// The locals that are live when the function starts, each with a read.
     live_at_start: Vec<(u32, usize)>,
@@ -131,7 +131,7 @@ impl<'a> Analysis<'a> {
                 range_at[at] = ranges.len();
                 ranges.push(LiveRange {
                     ty: self.code.locals[local as usize],
-                    start: Start::Write,
+                    initial_value: InitialValue::Write,
                     accesses: Vec::new(),
                     interfering: Vec::new(),
                 });
@@ -140,10 +140,11 @@ impl<'a> Analysis<'a> {
             ranges[range_at[at]].accesses.push(at);
         }
         for (position, &(local, read)) in self.live_at_start.iter().enumerate() {
-            ranges[range_at[read]].start = match (local as usize) < self.code.parameters {
-                true => Start::Parameter(local),
-                false => Start::Zero,
-            };
+            ranges[range_at[read]].initial_value =
+                match (local as usize) < self.code.parameter_count {
+                    true => InitialValue::Parameter(local),
+                    false => InitialValue::Zero,
+                };
             let earlier = self.live_at_start[..position].iter();
             let conflicts = earlier.map(|&(_, other)| (read, other));
             self.conflicts.extend(conflicts);

@@ -12,15 +12,15 @@
 //! `--small` trades some speed for a smaller download, which suits the simulated cluster. Its settings minimise the gzipped
 //! size: repeated code compresses well, so a longer module can be the smaller download.
 
+mod async_panics;
 mod flow;
 mod frames;
 mod functions;
+mod gzip_matches;
 mod live_ranges;
 mod locals;
-mod matches;
 mod order;
 mod outline;
-mod resumed;
 mod similarity;
 
 use std::error::Error;
@@ -52,15 +52,15 @@ const WASM_OPT_FLAGS: [&str; 11] = [
 
 /// Additional wasm-opt flags for `--small`.
 const SMALL_OPT_FLAGS: [&str; 9] = [
-    // The first kilobyte is the far end of the stack. Small additions can then become the offsets of loads and stores.
+    // The first kilobyte is the unused end of the stack. This lets wasm-opt fold small additions into load and store offsets.
     "--low-memory-unused",
-    // Finds constants across functions and rebuilds the control flow, for two more rounds.
+    // Propagates constants across functions and rebuilds the control flow, then runs two more optimisation rounds.
     "--gufa",
     "--flatten",
     "--rereloop",
     "-Oz",
     "-Oz",
-    // These passes remove repetition that gzip encodes more cheaply.
+    // Skip the passes that deduplicate code or data, because gzip encodes the duplicates more cheaply.
     "--skip-pass=merge-similar-functions",
     "--skip-pass=local-cse",
     "--skip-pass=memory-packing",
@@ -68,13 +68,13 @@ const SMALL_OPT_FLAGS: [&str; 9] = [
 
 /// rustc's flags for `--small`.
 const SMALL_RUSTFLAGS: [&str; 6] = [
-    // Moves stay `memory.copy`, for `outline`. Expanded, they are a run of offsets that never repeats.
+    // Keep copies as `memory.copy` for the `outline` pass. As inline loads and stores, their offsets would compress badly.
     "-Cllvm-args=-max-store-memcpy=1",
-    // LLVM's costs, scaled up until its fixed bonus for a function's only caller is worth about 20 instructions.
+    // Scale up the inlining costs, so that LLVM's fixed bonus for single-caller functions equals about 20 instructions.
     "-Cllvm-args=-inline-instr-cost=700",
     "-Cllvm-args=-inline-call-penalty=3000",
     "-Cllvm-args=-inline-threshold=700",
-    // The data follows the stack. Below 1 MiB, each of its addresses takes a byte less.
+    // Static data follows the stack. A smaller stack moves it below 1 MiB, where its addresses encode in one byte less.
     "-Clink-arg=-zstack-size=786432",
     "--cfg=trilith_without_command_docs",
 ];
@@ -101,7 +101,7 @@ fn main() -> Result<()> {
     let mut loaded = load(&compiled)?;
     if args.small {
         outline::outline_copies(&mut loaded)?;
-        resumed::remove_panics(&mut loaded)?;
+        async_panics::remove_panics(&mut loaded)?;
     }
     Bindgen::new()
         .input_module(&args.name, loaded)
@@ -121,7 +121,7 @@ fn main() -> Result<()> {
         wasmparser::validate(&wasm)?;
         fs::write(&module, wasm)?;
     }
-    report(&args, &module)
+    print_sizes(&args, &module)
 }
 
 fn parse_args() -> Result<Args> {
@@ -182,7 +182,7 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
 /// Reads the compiled module for wasm-bindgen.
 ///
 /// Lua's errors are WebAssembly exceptions, from which wasm-bindgen would conclude that panics unwind. It would then wrap
-/// every call, and replace the package's errors after a panic with its own. Without the export removed here, it does not.
+/// every call, and replace the package's post-panic errors with its own. Removing `__instance_terminated` prevents this.
 fn load(compiled: &Path) -> Result<walrus::Module> {
     let mut module = walrus::ModuleConfig::new()
         .strict_validate(false)
@@ -198,7 +198,7 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
 
 fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
     let before = fs::metadata(module)?.len();
-    // Not the link in `.bin`, which Windows cannot start and `--no-bin-links` leaves out.
+    // Avoid the link in `node_modules/.bin`: Windows cannot execute it, and `--no-bin-links` omits it.
     let tool = web.join("node_modules/binaryen/bin/wasm-opt");
     if !tool.exists() {
         return Err(format!("{} is missing; run npm ci in web first", tool.display()).into());
@@ -227,7 +227,7 @@ fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
 }
 
 /// Prints the raw and gzipped sizes. Skipped if gzip is not installed, so that the build still succeeds.
-fn report(args: &Args, module: &Path) -> Result<()> {
+fn print_sizes(args: &Args, module: &Path) -> Result<()> {
     let glue = args.out.join(format!("{}.js", args.name));
     let mut total = 0;
     for file in [module, &glue] {

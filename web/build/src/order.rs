@@ -8,7 +8,7 @@ use wasm_encoder::{CodeSection, FunctionSection};
 use wasmparser::{CodeSectionReader, FunctionSectionReader, Operator};
 
 use crate::functions::{Function, Functions};
-use crate::live_ranges::{Start, live_ranges};
+use crate::live_ranges::{InitialValue, live_ranges};
 use crate::{Result, frames, similarity};
 
 /// The number of function indexes that encode in one byte. The most frequently called functions get them.
@@ -18,16 +18,16 @@ const ONE_BYTE_INDEXES: usize = 128;
 pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
     let functions = Functions::parse(wasm)?;
     let (by_calls, mut order) = (most_called_first(&functions)?, Vec::new());
-    let short = ONE_BYTE_INDEXES.saturating_sub(functions.imported);
+    let short = ONE_BYTE_INDEXES.saturating_sub(functions.import_count);
     let (frequent, others) = by_calls.split_at(short.min(by_calls.len()));
     for tier in [frequent, others] {
         let body = |&function: &usize| masked_body(&functions.defined[function]);
         let bodies: Vec<_> = tier.iter().map(body).collect::<Result<_>>()?;
         order.extend(similarity::order(&bodies).into_iter().map(|at| tier[at]));
     }
-    let mut new_indexes: Vec<_> = (0..).take(functions.imported + order.len()).collect();
+    let mut new_indexes: Vec<_> = (0..).take(functions.import_count + order.len()).collect();
     for (new, old) in order.iter().enumerate() {
-        new_indexes[functions.imported + old] = u32::try_from(functions.imported + new)?;
+        new_indexes[functions.import_count + old] = u32::try_from(functions.import_count + new)?;
     }
     functions.reencode(Reordering {
         functions: &functions,
@@ -36,26 +36,26 @@ pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
     })
 }
 
-/// The body without the indexes of its locals, which `locals` chooses later. Parameters and the frame pointer stay distinct.
+/// Encodes a body with its local indexes masked, as they are allocated later. Parameters and the frame pointer stay distinct.
 fn masked_body(function: &Function<'_>) -> Result<Vec<u8>> {
     const FRAME_POINTER: u32 = 126;
-    const OTHER: u32 = 127;
+    const OTHER_LOCAL: u32 = 127;
     let mut code = function.decode()?;
     for range in live_ranges(&code)? {
-        let index = match range.start {
-            Start::Parameter(index) => index,
+        let index = match range.initial_value {
+            InitialValue::Parameter(index) => index,
             _ if frames::is_frame_pointer(&code, &range) => FRAME_POINTER,
-            _ => OTHER,
+            _ => OTHER_LOCAL,
         };
-        range.rename(&mut code, index);
+        range.assign_local(&mut code, index);
     }
-    code.locals.truncate(code.parameters);
+    code.locals.truncate(code.parameter_count);
     Ok(code.encode()?.into_raw_body())
 }
 
 /// Returns positions in `functions.defined`, by descending number of call sites.
 fn most_called_first(functions: &Functions<'_>) -> Result<Vec<usize>> {
-    let mut calls = vec![0_usize; functions.imported + functions.defined.len()];
+    let mut calls = vec![0_usize; functions.import_count + functions.defined.len()];
     for function in &functions.defined {
         for operator in function.body.get_operators_reader()? {
             if let Operator::Call { function_index } = operator? {
@@ -64,7 +64,7 @@ fn most_called_first(functions: &Functions<'_>) -> Result<Vec<usize>> {
         }
     }
     let mut order: Vec<_> = (0..functions.defined.len()).collect();
-    order.sort_by_key(|function| Reverse(calls[functions.imported + function]));
+    order.sort_by_key(|function| Reverse(calls[functions.import_count + function]));
     Ok(order)
 }
 

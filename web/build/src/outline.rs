@@ -1,5 +1,5 @@
-//! Replaces each `memory.copy` of a few bytes with a call to a shared function. The call is shorter, and also faster:
-//! engines leave compiled code for a `memory.copy`.
+//! Replaces each `memory.copy` of a few bytes with a call to a shared function. The call is shorter, and also faster,
+//! because WebAssembly engines implement `memory.copy` as a call into their runtime.
 
 use std::collections::BTreeMap;
 

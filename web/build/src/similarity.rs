@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 /// Functions are compared by their substrings of these lengths.
-const GRAM_BYTES: [usize; 2] = [4, 8];
+const NGRAM_BYTES: [usize; 2] = [4, 8];
 /// Substrings shared by more functions than this are ignored: they occur in every window anyway.
-const MAX_FUNCTIONS_PER_GRAM: usize = 300;
+const MAX_FUNCTIONS_PER_NGRAM: usize = 300;
 /// Somewhat less than gzip's window, because near matches take fewer bits.
 const WINDOW_BYTES: usize = 28_000;
 
@@ -20,22 +20,22 @@ pub fn order(bodies: &[Vec<u8>]) -> Vec<usize> {
 }
 
 /// A substring that several functions share.
-struct Gram {
+struct Ngram {
     functions: Vec<usize>,
     /// The number of `functions` that are in the window.
-    in_window: usize,
+    count_in_window: usize,
     weight: i64,
 }
 
 /// The functions that were placed last, and how much each other function resembles them.
 struct Window {
-    grams: Vec<Gram>,
-    /// By function: indexes in `grams`.
-    grams_of: Vec<Vec<usize>>,
+    ngrams: Vec<Ngram>,
+    /// The indexes in `ngrams` of each function's n-grams.
+    ngrams_of: Vec<Vec<usize>>,
     lengths: Vec<usize>,
-    /// By function: the total weight of its grams that are in the window.
+    /// For each function, the total weight of its n-grams that are in the window.
     scores: Vec<i64>,
-    /// By function: the total weight of all its grams.
+    /// For each function, the total weight of all its n-grams.
     max_scores: Vec<i64>,
     unplaced: Vec<usize>,
     placed: VecDeque<usize>,
@@ -46,31 +46,31 @@ impl Window {
     fn new(bodies: &[Vec<u8>]) -> Self {
         let mut occurrences = Vec::new();
         for (function, body) in bodies.iter().enumerate() {
-            let grams = GRAM_BYTES.iter().flat_map(|&len| body.windows(len));
-            occurrences.extend(grams.map(|gram| (gram, function)));
+            let ngrams = NGRAM_BYTES.iter().flat_map(|&len| body.windows(len));
+            occurrences.extend(ngrams.map(|gram| (gram, function)));
         }
         occurrences.sort_unstable();
         occurrences.dedup();
-        let (mut grams, mut grams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
+        let (mut ngrams, mut ngrams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
         let mut max_scores = vec![1; bodies.len()];
         let groups = occurrences.chunk_by(|a, b| a.0 == b.0);
-        for group in groups.filter(|group| (2..=MAX_FUNCTIONS_PER_GRAM).contains(&group.len())) {
+        for group in groups.filter(|group| (2..=MAX_FUNCTIONS_PER_NGRAM).contains(&group.len())) {
             let functions: Vec<_> = group.iter().map(|&(_, function)| function).collect();
-            // A rare substring is less likely to get another chance of a match.
+            // Rare substrings weigh more, because they have fewer other chances of a match.
             let weight = (1_000_000 / functions.len() as i64).isqrt();
             for &function in &functions {
                 max_scores[function] += weight;
-                grams_of[function].push(grams.len());
+                ngrams_of[function].push(ngrams.len());
             }
-            grams.push(Gram {
+            ngrams.push(Ngram {
                 functions,
-                in_window: 0,
+                count_in_window: 0,
                 weight,
             });
         }
         Self {
-            grams,
-            grams_of,
+            ngrams,
+            ngrams_of,
             lengths: bodies.iter().map(|body| body.len()).collect(),
             scores: vec![0; bodies.len()],
             max_scores,
@@ -93,20 +93,20 @@ impl Window {
             && let Some(oldest) = self.placed.pop_front()
         {
             self.bytes -= self.lengths[oldest];
-            self.count_grams(oldest, -1);
+            self.update_scores(oldest, -1);
         }
         self.placed.push_back(function);
         self.bytes += self.lengths[function];
-        self.count_grams(function, 1);
+        self.update_scores(function, 1);
     }
 
     /// Updates the scores for a function that enters the window (1) or leaves it (-1).
-    fn count_grams(&mut self, function: usize, change: isize) {
-        for &gram in &self.grams_of[function] {
-            let gram = &mut self.grams[gram];
-            let before = gram.in_window;
-            gram.in_window = before.wrapping_add_signed(change);
-            if before == 0 || gram.in_window == 0 {
+    fn update_scores(&mut self, function: usize, change: isize) {
+        for &gram in &self.ngrams_of[function] {
+            let gram = &mut self.ngrams[gram];
+            let before = gram.count_in_window;
+            gram.count_in_window = before.wrapping_add_signed(change);
+            if before == 0 || gram.count_in_window == 0 {
                 for &sharer in &gram.functions {
                     self.scores[sharer] += gram.weight * change as i64;
                 }

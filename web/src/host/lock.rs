@@ -7,7 +7,7 @@ use trilith::{Error, ErrorKind, Result};
 use wasm_bindgen::prelude::*;
 
 use super::runtime::Sleep;
-use super::{global, property, slot};
+use super::{channel, global, property};
 
 #[wasm_bindgen]
 extern "C" {
@@ -65,7 +65,7 @@ enum LockOutcome {
 }
 
 async fn request(locks: &LockManager, name: &str) -> LockOutcome {
-    let (outcome, sender) = slot();
+    let (outcome, sender) = channel();
     let on_error = sender.clone();
     let on_lock = Closure::once_into_js(move |lock: JsValue| -> JsValue {
         if lock.is_null() {

@@ -1,17 +1,17 @@
 //! Bindings to the JavaScript environment: a page, a worker or Node.js. All access is lazy, so that the module can be
 //! loaded anywhere.
 
-mod event;
 mod keep_alive;
 mod lock;
+mod oneshot;
 mod quota;
 pub(crate) mod runtime;
 
 use wasm_bindgen::prelude::*;
 
-pub(crate) use event::{Slot, SlotSender, slot};
 pub(crate) use keep_alive::KeepAlive;
 pub(crate) use lock::WebLock;
+pub(crate) use oneshot::{Receiver, Sender, channel};
 pub(crate) use quota::free_bytes;
 pub use runtime::WebRuntime;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use trilith::{Runtime, Work};
 use wasm_bindgen::prelude::*;
 
-use super::{Slot, SlotSender, global, slot};
+use super::{Receiver, Sender, channel, global};
 
 #[wasm_bindgen]
 extern "C" {
@@ -100,12 +100,12 @@ impl Runtime for WebRuntime {
 pub(crate) struct Sleep {
     timer: JsValue,
     _callback: Closure<dyn FnMut()>,
-    done: Slot<()>,
+    done: Receiver<()>,
 }
 
 impl Sleep {
     pub(crate) fn new(time: Duration) -> Self {
-        let (done, sender) = slot();
+        let (done, sender) = channel();
         let callback = Closure::<dyn FnMut()>::new(move || sender.set(()));
         // Clamped to the maximum timer delay, about 24 days.
         let ms = (time.as_secs_f64() * 1000.0).ceil();
@@ -142,7 +142,7 @@ struct YieldQueue {
     has_immediate: bool,
     /// The port whose pending message triggers the wake-up. Unlike a page's timers, messages have no minimum delay of 4 ms.
     port: RefCell<Option<MessagePort>>,
-    waiting: RefCell<Vec<SlotSender<()>>>,
+    waiting: RefCell<Vec<Sender<()>>>,
     is_scheduled: Cell<bool>,
 }
 
@@ -189,8 +189,8 @@ impl YieldQueue {
 }
 
 /// Returns a future that completes in the next iteration of the event loop.
-fn yield_now() -> Slot<()> {
-    let (done, sender) = slot();
+fn yield_now() -> Receiver<()> {
+    let (done, sender) = channel();
     YIELD_QUEUE.with(|queue| {
         queue.waiting.borrow_mut().push(sender);
         queue.schedule();

@@ -10,7 +10,7 @@ use trilith::{Runtime as _, Sync};
 use trilith_cluster::ring::driver::Driver;
 use trilith_frontend::info::{InfoFields, Process};
 use trilith_frontend::{Host, Platform, Shared};
-use trilith_redis::command::{Reply, Session, Task};
+use trilith_redis::command::{Reply, SessionCommand, Task};
 use trilith_session::clients::Origin;
 
 use super::allocator::memory_bytes;
@@ -76,7 +76,7 @@ impl Host for WebHost {
 
     fn cluster_session(_: &Shared<Self>, _: &Origin) {}
 
-    async fn execute_cluster(&self, _: Session, _: &[Bytes], (): &mut ()) -> Reply {
+    async fn execute_cluster(&self, _: SessionCommand, _: &[Bytes], (): &mut ()) -> Reply {
         Reply::error(
             "ERR the server of the npm package is a single node: use the native server for RING",
         )

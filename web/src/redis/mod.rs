@@ -48,7 +48,10 @@ impl Server {
         let _keep_alive = KeepAlive::new();
         let opened = open::open(name, &options).await;
         let (host, shared) = opened.map_err(|error| to_js(&error))?;
-        spawn_local(lifecycle::maintain(host.clone(), Arc::clone(&shared)));
+        spawn_local(lifecycle::run_maintenance(
+            host.clone(),
+            Arc::clone(&shared),
+        ));
         Ok(Self { host, shared })
     }
 
@@ -65,7 +68,7 @@ impl Server {
         future_to_promise(async move {
             let _keep_alive = KeepAlive::new();
             let edit = UserEdit::DefaultPassword(password.into());
-            match access::change_all(&shared, &host, &edit).await {
+            match access::apply_edit(&shared, &host, &edit).await {
                 Ok(_) => Ok(JsValue::UNDEFINED),
                 Err(Reply::Error(reason)) => {
                     Err(JsError::new(&format!("cannot set the password: {reason}")).into())

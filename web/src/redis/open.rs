@@ -53,7 +53,7 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
         Setting::MaxMemory => options.memory_bytes as i64,
         _ => setting.default_value(),
     };
-    let live = LiveSettings::new(value, SavePoints::default(), OutputLimits::standard());
+    let live = LiveSettings::new(value, SavePoints::default(), OutputLimits::defaults());
     let extension = Extension {
         name,
         sync: options.sync,
@@ -63,8 +63,8 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
     Shared::new(Box::new(ServerRuntime), live, rules, extension)
 }
 
-/// Checks that this node is healthy and the only member. Once it has caught up, its cluster map, users and function
-/// libraries are then current.
+/// Checks that this node is healthy and the cluster's only member. Such a node needs no peers to bring its cluster map,
+/// users and function libraries up to date: applying its own log is enough.
 fn check_single_node(host: &WebHost) -> Result<()> {
     if let Some(error) = host.failure() {
         return Err(error);

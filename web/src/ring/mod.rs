@@ -40,7 +40,7 @@
 //! |---|---|
 //! | `ask(node, args, consistency?)` | sends a command such as `["SET", key, value]` (strings or bytes) and returns the request ID; `consistency` is `{w?, r?, weak?}` |
 //! | `explain(node, args)` | like `ask`, under EXPLAIN |
-//! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
+//! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform_key"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
 //! | `kill(node, power?)` | kills the process; with `power`, unsynced data is lost |
 //! | `restart(node)` | starts a node, killing it first if it is running |
 //! | `pause(node)`, `resume(node)` | suspends and resumes the process |
@@ -153,9 +153,9 @@ impl Default for Options {
         let defaults = RingOptions::default();
         Self {
             nodes: defaults.nodes,
-            n: defaults.quorum.replicas(),
-            w: defaults.quorum.acknowledge(),
-            r: defaults.quorum.read(),
+            n: defaults.quorum.replica_count(),
+            w: defaults.quorum.write_quorum(),
+            r: defaults.quorum.read_quorum(),
             seed: defaults.seed,
             sync: "always".to_owned(),
             memory_bytes: defaults.memory_bytes,

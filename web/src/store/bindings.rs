@@ -259,7 +259,7 @@ impl Store {
     pub fn stats(&self) -> CallResult {
         check_not_poisoned()?;
         let transactions = match &self.storage {
-            WebStorage::IndexedDb(database) => Some(database.committed()),
+            WebStorage::IndexedDb(database) => Some(database.commit_count()),
             _ => None,
         };
         let stats = self.db.stats();

@@ -2,7 +2,7 @@
 
 use js_sys::{Array, Object, Reflect};
 use trilith::{Explanation, Stats};
-use trilith_store::db::{Access, Step, Verified};
+use trilith_store::db::{Access, Step, VerifyReport};
 use wasm_bindgen::prelude::*;
 
 use crate::error;
@@ -111,15 +111,15 @@ impl ObjectBuilder {
     }
 
     /// Sets an integer property as a double, JavaScript's number type.
-    fn count(self, name: &str, value: u64) -> Self {
+    fn set_u64(self, name: &str, value: u64) -> Self {
         self.set(name, value as f64)
     }
 }
 
 pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) -> JsValue {
     let levels = stats.levels.iter().map(|level| {
-        let builder = ObjectBuilder::new().count("tables", level.tables as u64);
-        builder.count("bytes", level.bytes).0
+        let builder = ObjectBuilder::new().set_u64("tables", level.tables as u64);
+        builder.set_u64("bytes", level.bytes).0
     });
     let levels: Array = levels.collect();
     let mut background = ObjectBuilder::new();
@@ -152,7 +152,7 @@ pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) ->
     };
     let mut builder = ObjectBuilder::new().set("access", access);
     for (name, value) in counts {
-        builder = builder.count(name, value);
+        builder = builder.set_u64(name, value);
     }
     builder = builder
         .set("levels", levels)
@@ -162,19 +162,19 @@ pub(super) fn stats(stats: &Stats, access: Access, transactions: Option<u64>) ->
         builder = builder.set("trouble", error::to_js(write_error));
     }
     if let Some(transactions) = transactions {
-        builder = builder.count("transactions", transactions);
+        builder = builder.set_u64("transactions", transactions);
     }
     builder.0.into()
 }
 
-pub(super) fn verified(verified: &Verified) -> JsValue {
+pub(super) fn verified(verified: &VerifyReport) -> JsValue {
     let problems: Array = verified.problems.iter().map(error::to_js).collect();
     ObjectBuilder::new()
-        .count("tables", verified.tables as u64)
-        .count("valuesFiles", verified.values_files as u64)
-        .count("segments", verified.segments as u64)
-        .count("records", verified.records)
-        .count("entries", verified.entries)
+        .set_u64("tables", verified.tables as u64)
+        .set_u64("valuesFiles", verified.values_files as u64)
+        .set_u64("segments", verified.segments as u64)
+        .set_u64("records", verified.records)
+        .set_u64("entries", verified.entries)
         .set("problems", problems)
         .0
         .into()
@@ -184,7 +184,7 @@ pub(super) fn explanation(explanation: &Explanation) -> JsValue {
     let steps: Array = explanation.steps.iter().map(step).collect();
     ObjectBuilder::new()
         .set("found", explanation.found)
-        .count("valueBytes", explanation.value_bytes as u64)
+        .set_u64("valueBytes", explanation.value_bytes as u64)
         .set("tookMs", explanation.took_ns as f64 / 1e6)
         .set("steps", steps)
         .0
@@ -197,22 +197,22 @@ fn step(step: &Step) -> JsValue {
         Step::HashTable { answer } => builder.set("layer", "memory").set("answer", *answer),
         Step::Memtable { memtable, found } => builder
             .set("layer", "memtable")
-            .count("memtable", *memtable)
+            .set_u64("memtable", *memtable)
             .set("found", *found),
         Step::Table { table, level } => builder
             .set("layer", "table")
-            .count("table", *table)
-            .count("level", *level as u64),
+            .set_u64("table", *table)
+            .set_u64("level", *level as u64),
         Step::Filter { table, may_hold } => builder
             .set("layer", "filter")
-            .count("table", *table)
+            .set_u64("table", *table)
             .set("mayHold", *may_hold),
         Step::Block(read) => builder
             .set("layer", "block")
-            .count("table", read.table)
+            .set_u64("table", read.table)
             .set("kind", format!("{:?}", read.kind).to_ascii_lowercase())
-            .count("offset", read.offset)
-            .count("bytes", read.bytes as u64)
+            .set_u64("offset", read.offset)
+            .set_u64("bytes", read.bytes as u64)
             .set("source", format!("{:?}", read.source).to_ascii_lowercase()),
     };
     builder.0.into()

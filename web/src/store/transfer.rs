@@ -58,7 +58,7 @@ impl Export {
         }
         let mut part = std::mem::take(&mut self.header);
         while part.len() < EXPORT_PART_BYTES {
-            let Some((key, value, deadline_ms)) = self.scan.next_until().await? else {
+            let Some((key, value, deadline_ms)) = self.scan.next_with_deadline().await? else {
                 self.is_done = true;
                 self.encoder.end(&mut part);
                 break;

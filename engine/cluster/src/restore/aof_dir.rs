@@ -7,7 +7,9 @@ use super::load::{Loader, Options};
 use super::ranges::RangeFilter;
 use super::report::{Progress, Report};
 use super::sink::Sink;
-use trilith_redis::archive::aof::{self, AnnotationKind, Chain, File, Manifest, Scan, TimeSpan};
+use trilith_redis::archive::aof::{
+    self, AnnotationKind, Chain, File, Manifest, ScanSummary, TimeSpan,
+};
 use trilith_redis::archive::rdb;
 use trilith_store::storage::{Object, Reader as _};
 use trilith_store::{Error, ErrorKind, MaybeSend, Result, Storage};
@@ -21,7 +23,7 @@ pub enum ScanDepth {
     /// Only the files needed for the latest state.
     Newest,
     /// Superseded files too, but only the headers of RDB files.
-    Times,
+    Headers,
     /// Every file in full.
     Full,
 }
@@ -87,7 +89,7 @@ impl<S: Storage> AofDir<S> {
     ) -> Result<Inventory> {
         let chains = match depth {
             ScanDepth::Newest => self.manifest.chains()?.into_iter().take(1).collect(),
-            ScanDepth::Times | ScanDepth::Full => self.manifest.chains()?,
+            ScanDepth::Headers | ScanDepth::Full => self.manifest.chains()?,
         };
         let newest: Vec<&File> = chains.iter().take(1).flat_map(Chain::files).collect();
         let is_wanted = |file: &&File| depth != ScanDepth::Newest || newest.contains(file);
@@ -173,7 +175,7 @@ impl<S: Storage> AofDir<S> {
         }
         let mut loader = Loader::new(options, sink, inventory.chain_bytes(chain), progress);
         loader.report.covered = inventory.covered();
-        let scans: Vec<&Scan> = chain
+        let scans: Vec<&ScanSummary> = chain
             .files()
             .filter_map(|file| inventory.scan(file))
             .collect();

@@ -1,12 +1,12 @@
 //! Per-range completeness of one node's archive at a restore point, used to restore a cluster's ranges.
 //!
 //! A node archives what it applies, so an archive holds a prefix of each range's committed entries, and the archives of two
-//! replicas differ only in length. A range is complete unless it was added or removed since the base file by something
-//! other than commands (`#GAP`).
+//! replicas differ only in length. A range is complete unless its keys changed since the base file without a logged
+//! command, because its replica was installed from a snapshot or removed. The AOF marks that with `#GAP`.
 
 use super::inventory::{Inventory, ScannedFile};
 use trilith_redis::Mode;
-use trilith_redis::archive::aof::{Chain, Positions, Scan, TimeSpan};
+use trilith_redis::archive::aof::{Chain, Positions, ScanSummary, TimeSpan};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
@@ -137,7 +137,7 @@ impl Inventory {
 }
 
 /// Returns the ranges that have a gap in the loaded part of a file.
-fn ranges_with_gaps(scan: &Scan) -> SortedSet<u32> {
+fn ranges_with_gaps(scan: &ScanSummary) -> SortedSet<u32> {
     let end = scan.end();
     let gaps = scan.gaps.iter().filter(|gap| gap.offset < end);
     gaps.flat_map(|gap| match &gap.ranges {

@@ -10,7 +10,7 @@ use trilith_store::db::Range;
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
 
 /// Bytes written between progress reports.
-const PART_BYTES: usize = 256 << 10;
+const PROGRESS_INTERVAL_BYTES: usize = 256 << 10;
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     writer.items(&rdb::library_items(libraries), 0).await?;
     let (mut status, mut part) = (Progress::default(), RdbPart::default());
     loop {
-        match items.next(&mut part, PART_BYTES).await {
+        match items.next(&mut part, PROGRESS_INTERVAL_BYTES).await {
             Ok(true) => writer.items(&part.bytes, part.keys).await?,
             Ok(false) => break,
             Err(error) => {
@@ -64,6 +64,6 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     let written = writer.finish().await?;
     Ok(ExportStats {
         written,
-        expired: items.expired,
+        expired: items.expired_keys,
     })
 }

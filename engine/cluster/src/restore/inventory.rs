@@ -1,7 +1,7 @@
 //! Summarises the files of an AOF directory and the time that they cover.
 
 use super::load::begins_with_rdb;
-use trilith_redis::archive::aof::{Chain, File, Positions, Reader, Scan, Scanner, TimeSpan};
+use trilith_redis::archive::aof::{Chain, File, Positions, Reader, ScanSummary, Scanner, TimeSpan};
 use trilith_redis::archive::{POSITIONS_FIELD, rdb};
 use trilith_redis::command::DATABASES;
 use trilith_store::sorted::SortedMap;
@@ -85,7 +85,7 @@ pub struct FileSummary {
     /// The summary of the RDB file or preamble.
     pub snapshot: Option<SnapshotSummary>,
     /// The scan of the AOF commands.
-    pub commands: Option<Scan>,
+    pub commands: Option<ScanSummary>,
 }
 
 impl FileSummary {
@@ -129,7 +129,7 @@ impl Inventory {
     }
 
     /// Returns the scan of a file's commands, if it has any.
-    pub(super) fn scan(&self, file: &File) -> Option<&Scan> {
+    pub(super) fn scan(&self, file: &File) -> Option<&ScanSummary> {
         self.summary(file)?.commands.as_ref()
     }
 
@@ -178,7 +178,7 @@ impl Inventory {
                 if scan.gaps.is_empty() {
                     to = to.max(Some(last));
                 }
-            } else if scan.commands > 0 {
+            } else if scan.command_count > 0 {
                 // The time of these commands is unknown.
                 break;
             }

@@ -8,7 +8,7 @@ use super::ranges::RangeFilter;
 use super::report::{FileFormat, FileReport, Progress, Report, TornTail};
 use super::sink::Sink;
 use trilith_redis::archive::aof::{
-    AnnotationKind, Command, Item, Positions, Reader, Scan, Scanner,
+    AnnotationKind, Command, Item, Positions, Reader, ScanSummary, Scanner,
 };
 use trilith_redis::archive::{POSITIONS_FIELD, StringCommands, rdb};
 use trilith_store::storage::{self, Object};
@@ -104,7 +104,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
     }
 
     /// Sets the database mapping and deadline deferral from the AOF scans. Call it before loading any file.
-    pub(super) fn prepare(&mut self, scans: &[&Scan]) {
+    pub(super) fn prepare(&mut self, scans: &[&ScanSummary]) {
         self.interpreter.databases = Databases::from_scans(scans);
         // Only Trilith's AOFs record log positions.
         if scans.iter().any(|scan| !scan.positions.is_complete()) {
@@ -122,7 +122,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
     }
 
     /// Returns the key of the RDB item at `offset` if it passes the range filter and is within Trilith's limits.
-    fn admit(&mut self, offset: u64, name: &[u8]) -> Result<Option<Key>> {
+    fn key_to_load(&mut self, offset: u64, name: &[u8]) -> Result<Option<Key>> {
         if let Some(filter) = &self.filter
             && !filter.matches(name)
         {
@@ -131,7 +131,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         self.count(offset);
         self.interpreter.offset = offset;
         let key = self.interpreter.key(Bytes::copy_from_slice(name));
-        Ok(self.interpreter.admits(&key)?.then_some(key))
+        Ok(self.interpreter.check_key_limits(&key)?.then_some(key))
     }
 
     /// Counts an item, and periodically reports progress up to `offset`.
@@ -194,7 +194,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     deadline_ms,
                     ..
                 } => {
-                    if let Some(key) = self.admit(offset, key)? {
+                    if let Some(key) = self.key_to_load(offset, key)? {
                         self.interpreter
                             .load_string(key, value, deadline_ms)
                             .await?;
@@ -206,7 +206,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     deadline_ms,
                     ..
                 } => {
-                    if let Some(key) = self.admit(offset, key)? {
+                    if let Some(key) = self.key_to_load(offset, key)? {
                         Box::pin(self.load_long_string(&key, deadline_ms, rdb)).await?;
                     }
                 }
@@ -216,7 +216,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                     deadline_ms,
                     ..
                 } => {
-                    if let Some(key) = self.admit(offset, key)? {
+                    if let Some(key) = self.key_to_load(offset, key)? {
                         self.load_collection(&key, deadline_ms, rdb).await?;
                     }
                 }
@@ -261,7 +261,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         };
         let mut pieces = rdb.pieces();
         if interpreter.needs_stand_ins() {
-            Box::pin(pieces.add_stand_ins()).await?;
+            Box::pin(pieces.add_dummy_entries()).await?;
         }
         while let Some(piece) = pieces.next().await? {
             interpreter
@@ -307,7 +307,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         reader: R,
         object: Object,
         start: u64,
-        scan: &Scan,
+        scan: &ScanSummary,
     ) -> Result<()> {
         self.interpreter.begin_file(object.clone());
         let (bytes, items_before) = (reader.len(), self.status.items);
@@ -355,10 +355,10 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             items: self.status.items - items_before,
             times,
             skipped: std::mem::take(&mut self.interpreter.skipped),
-            torn: torn.map(|tear| TornTail {
+            torn: torn.map(|kind| TornTail {
                 offset: scan.valid_len,
                 bytes: bytes - scan.valid_len,
-                tear,
+                kind,
             }),
             cutoff: scan.cutoff,
         });

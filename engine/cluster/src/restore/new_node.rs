@@ -34,7 +34,7 @@ struct BulkLoad<S: Storage, R: Runtime> {
     /// The size up to which a collection is built in memory. Its remaining pieces become commands that run after the bulk
     /// load.
     max_collection_bytes: u64,
-    overflows: bool,
+    is_overflowing: bool,
     /// The deferred commands, keyed by collection number. `overflowed` lists their collections, unless a later value
     /// replaced them.
     commands: Sorter<S, R>,
@@ -52,7 +52,7 @@ impl<S: Storage, R: Runtime> NewNode<S, R> {
             encoder: BulkEncoder::new(node.mode(), context.runtime().seed()),
             records: sorter(),
             max_collection_bytes: memory_share,
-            overflows: false,
+            is_overflowing: false,
             commands: sorter(),
             overflowed: BTreeMap::new(),
             collection_number: 0,
@@ -136,18 +136,18 @@ impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
     }
 
     fn add_piece(&mut self, (database, name): (u8, &Bytes), piece: Piece) -> Result<()> {
-        if self.overflows {
+        if self.is_overflowing {
             let mut commands = piece.commands(name).into_iter();
             return commands.try_for_each(|args| self.defer(database, args));
         }
         let bytes = self.encoder.add_piece(piece).map_err(Abort::into_error)?;
-        self.overflows = bytes > self.max_collection_bytes;
+        self.is_overflowing = bytes > self.max_collection_bytes;
         Ok(())
     }
 
     fn end_value(&mut self, (database, name): (u8, &Bytes), mut deadline_ms: u64) -> Result<()> {
         self.overflowed.remove(&(database, name.clone()));
-        if std::mem::take(&mut self.overflows) {
+        if std::mem::take(&mut self.is_overflowing) {
             self.overflowed
                 .insert((database, name.clone()), self.collection_number);
             // Defer the deadline, so that the collection cannot expire before its last piece is added.
@@ -183,7 +183,10 @@ impl<S: Storage, R: Runtime> BulkLoad<S, R> {
 
     /// Writes the sorted records to SSTables. For duplicate keys, the last record wins.
     async fn write_tables(&mut self, node: &Driver<S, R>) -> Result<()> {
-        let (mut load, mut sorted) = (node.store().ranges().load(), self.records.sorted().await?);
+        let (mut load, mut sorted) = (
+            node.store().ranges().begin_initial_load(),
+            self.records.sorted().await?,
+        );
         let (mut key, mut record) = (Vec::new(), Vec::new());
         while let Some(next) = sorted.peek().await? {
             next.0.clone_into(&mut key);

@@ -2,7 +2,7 @@
 
 use super::inventory::commands_start;
 use trilith_redis::archive::aof::{self, Scanner, names};
-use trilith_redis::archive::draft_of;
+use trilith_redis::archive::temp_file_for;
 use trilith_store::storage::{Durability, Object, Reader, Writer};
 use trilith_store::{Error, ErrorKind, Result, Storage};
 
@@ -55,7 +55,7 @@ pub async fn truncate_tail<S: Storage>(
     }
     let saved_tail = names::truncated_tail(&object, offset);
     let draft = match &saved_tail {
-        Object::Archive(name) => draft_of(name),
+        Object::Archive(name) => temp_file_for(name),
         other => other.clone(),
     };
     let mut writer = storage.create(draft.clone()).await?;

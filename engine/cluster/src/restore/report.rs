@@ -24,7 +24,7 @@ pub struct TornTail {
     pub offset: u64,
     pub bytes: u64,
     /// The way in which the tail is incomplete.
-    pub tear: TornTailKind,
+    pub kind: TornTailKind,
 }
 
 /// The format of a loaded file.

@@ -27,8 +27,8 @@ pub trait Sink: MaybeSend {
         false
     }
 
-    /// Whether the sink, like Redis, can mark a stream entry as pending only while the entry exists. If so, streams are
-    /// loaded with [stand-ins](trilith_redis::archive::rdb::stream::StandIns).
+    /// Whether the sink, like Redis, can mark a stream entry as pending only while the entry exists. If so, deleted entries
+    /// that are still pending are loaded as temporary placeholders.
     fn needs_stand_ins(&self) -> bool {
         false
     }

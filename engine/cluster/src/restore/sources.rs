@@ -15,7 +15,7 @@ pub struct RangeSources {
     /// Ranges that are incomplete in every archive, or complete only in a stale archive that lacks later entries.
     pub missing: SortedSet<u32>,
     /// Ranges for which an incomplete archive has later entries than the selected archive, with the number of such entries.
-    pub behind: SortedMap<u32, u64>,
+    pub entries_behind: SortedMap<u32, u64>,
 }
 
 impl RangeSources {
@@ -42,7 +42,7 @@ impl RangeSources {
                 continue;
             }
             if lag > 0 {
-                this.behind.insert(range, lag);
+                this.entries_behind.insert(range, lag);
             }
             this.by_archive[best].insert(range);
         }
@@ -84,7 +84,7 @@ mod tests {
         let sources = RangeSources::select(&archives, Mode::Cluster);
         assert_eq!(sources.by_archive[1], SortedSet::from([8]));
         assert_eq!(sources.by_archive[0].len(), usize::from(RANGE_COUNT) - 1);
-        assert!(sources.missing.is_empty() && sources.behind.is_empty());
+        assert!(sources.missing.is_empty() && sources.entries_behind.is_empty());
     }
 
     #[test]
@@ -95,7 +95,7 @@ mod tests {
         ];
         let sources = RangeSources::select(&archives, Mode::Cluster);
         assert_eq!(sources.by_archive[1], SortedSet::from([7]));
-        assert_eq!(sources.behind, SortedMap::from([(7, 1)]));
+        assert_eq!(sources.entries_behind, SortedMap::from([(7, 1)]));
     }
 
     #[test]

@@ -18,14 +18,14 @@ pub(super) type Pairs = BTreeMap<Vec<u8>, (Vec<u8>, u64)>;
 /// A sink that keeps its keys in a map, at a fixed time.
 pub(super) struct MapSink {
     pub(super) store: Store,
-    pub(super) commands: usize,
+    pub(super) command_count: usize,
 }
 
 impl MapSink {
     pub(super) fn at(now_ms: u64) -> Self {
         Self {
             store: Store::at(now_ms),
-            commands: 0,
+            command_count: 0,
         }
     }
 
@@ -45,7 +45,7 @@ impl MapSink {
 
 impl Sink for MapSink {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        self.commands += batch.len();
+        self.command_count += batch.len();
         let apply = |command| self.store.apply(command);
         Ok(batch.iter().map(apply).collect())
     }
@@ -98,7 +98,7 @@ fn load_directory(
 ) -> Result<(MapSink, Report)> {
     block_on(async {
         let aof_dir = AofDir::open(storage.clone(), names::manifest()).await?;
-        let depth = until.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
+        let depth = until.map_or(ScanDepth::Newest, |_| ScanDepth::Headers);
         let inventory = aof_dir.scan(depth, until, |_| {}).await?;
         let options = Options {
             until,

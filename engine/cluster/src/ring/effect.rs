@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
 use super::ids::{Index, LogId, NodeId, RequestId, Term};
-use super::message::{Message, ScrubSpan, SnapshotHead};
+use super::message::{Message, ScrubSpan, SnapshotHeader};
 use super::quorum::Quorum;
 use super::trace::Event;
 use trilith_redis::command::Reply;
@@ -30,7 +30,7 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// The log position and time at which a range's clock is paused until it steps back (rule 11).
+/// The log position and time at which a range's clock is frozen until it steps back (rule 11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockPause {
     /// The last entry of the log, which has been applied.
@@ -58,7 +58,7 @@ pub struct HardState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReadLevel {
     /// The default level for the range's quorums.
-    Configured,
+    Default,
     /// Linearizable: a quorum confirms the leadership first.
     Strong {
         /// The minimum number of confirming replicas; cannot lower the configured quorum.
@@ -151,8 +151,8 @@ pub enum Input {
         /// The request to reply to.
         request: RequestId,
     },
-    /// All keys that had expired at the time of the pause are removed, so the clock may step back.
-    StepBack(ClockPause),
+    /// All keys that had expired when the clock was frozen have been removed, so the clock may step back.
+    StepClockBack(ClockPause),
     /// Entries have been applied.
     Applied {
         /// The last applied entry.
@@ -166,7 +166,7 @@ pub enum Input {
         upto: Index,
     },
     /// Changes the members, quorums or semantics.
-    Change {
+    ChangeConfig {
         /// The request to reply to.
         request: RequestId,
         /// The change to make.
@@ -248,7 +248,8 @@ pub struct LogRequest {
     pub upto: Index,
     /// The approximate size limit of the read.
     pub max_bytes: usize,
-    /// Whether the entries follow a snapshot, and must be read at any cost. Otherwise a new snapshot may be cheaper.
+    /// Whether the entries follow a snapshot, and must be read however long the WAL scan. If not, the store may decline
+    /// because a snapshot is cheaper.
     pub is_required: bool,
 }
 
@@ -338,12 +339,12 @@ pub enum Effect {
     /// range's log empty. Completes with `SnapshotInstalled`.
     SnapshotInstall {
         /// The snapshot's metadata.
-        head: SnapshotHead,
+        head: SnapshotHeader,
         /// The hard state after the installation.
         state: HardState,
     },
     /// Writes these entries to the lost-writes file and syncs it, before any later effect.
-    WriteLost {
+    SaveLostWrites {
         /// The entries that the range's log will not contain.
         entries: Vec<Arc<Entry>>,
         /// The last entry that this replica's log shares with the leader's.

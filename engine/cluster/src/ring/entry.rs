@@ -47,7 +47,7 @@ impl EntryExt for Entry {
     fn configuration(&self) -> Option<Configuration> {
         match &self.content {
             Content::Configuration(encoded) => Configuration::decode(encoded).ok(),
-            Content::Empty | Content::Command(_) => None,
+            Content::NoOp | Content::Command(_) => None,
         }
     }
 }
@@ -74,7 +74,7 @@ struct EntrySerializer<'a>(&'a Entry);
 impl Serialize for EntrySerializer<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let content = match &self.0.content {
-            Content::Empty => WireContent::Empty,
+            Content::NoOp => WireContent::Empty,
             Content::Command(payload) => WireContent::Command(payload),
             Content::Configuration(encoded) => {
                 let configuration = Configuration::decode(encoded).map_err(S::Error::custom)?;
@@ -107,7 +107,7 @@ impl WireEntry<&[u8]> {
             time_ms: self.time_ms,
             seed: self.seed,
             content: match &self.content {
-                WireContent::Empty => Content::Empty,
+                WireContent::Empty => Content::NoOp,
                 WireContent::Command(payload) => Content::Command(packer.pack(payload)),
                 WireContent::Configuration(configuration) => Content::from(&**configuration),
             },
@@ -129,7 +129,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 ) -> Result<Vec<Arc<Entry>>, D::Error> {
     let wire = Vec::<WireEntry<&[u8]>>::deserialize(deserializer)?;
     let sizes = || wire.iter().filter_map(WireEntry::payload).map(<[u8]>::len);
-    // Reject empty commands: in a WAL record, an empty command denotes an empty entry.
+    // Reject empty commands: in a WAL record, an empty command denotes a no-op entry.
     if sizes().any(|size| size == 0) {
         return Err(D::Error::custom("a command is never empty"));
     }

@@ -9,7 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The length limit of a lineage. A witness that has missed more starts cannot verify the node, and admits it.
+/// The length limit of a lineage. A member that has missed more of a node's starts cannot verify the node, and admits it.
 const MAX_RUNS: usize = 32;
 
 /// Identifies one process of a node.
@@ -45,7 +45,7 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Vec<Run>);
 
-/// A witness's record of the last process that it has seen for a member.
+/// A member's record of the last process that it has seen of another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastSeenRun {
     /// The member's process.
@@ -59,7 +59,7 @@ pub struct LastSeenRun {
 pub struct Claim {
     /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
-    /// Whether this process has durably flagged its replicas, in response to [`Verdict::RolledBack`].
+    /// Whether this process has durably flagged its replicas as missing entries, in response to [`Verdict::RolledBack`].
     pub is_flagged: bool,
 }
 
@@ -70,7 +70,8 @@ pub enum Verdict {
     Admitted,
     /// The witness cannot decide yet, for example because the previous process may still be running.
     Undecided,
-    /// The process has the member's address, but lacks some of its writes. It is admitted once it has flagged its replicas.
+    /// The process has the member's address, but lacks some of its writes. It is admitted once it has flagged its replicas
+    /// as missing entries.
     RolledBack,
     /// The directory is a copy that lacks some of the member's writes. The member itself is at this other address.
     Copy(String),

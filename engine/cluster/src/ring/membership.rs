@@ -77,7 +77,7 @@ impl From<&Configuration> for Content {
 
 impl Configuration {
     /// Creates the initial configuration of a range, with `nodes` as voters and the preferred leader first. Their number
-    /// need not equal the quorum's N yet, as long as a single node holds everything.
+    /// may be below the quorum's N while the cluster is a single node.
     pub fn initial(nodes: &[NodeId], quorum: Quorum) -> Self {
         let member = |&node| Member {
             node,
@@ -191,13 +191,13 @@ impl Configuration {
     /// Whether the voters that have `granted` their vote form an election quorum.
     pub fn has_election_quorum(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()
-            .all(|side| side.has_quorum(side.quorum.elect(), granted))
+            .all(|side| side.has_quorum(side.quorum.election_quorum(), granted))
     }
 
-    /// Whether a simple majority has `granted` its vote. Used for elections when a test breaks rule 2.
+    /// Whether a simple majority has `granted` its vote. Elections use this only under `Mutation::ElectByMajority`.
     pub(crate) fn has_majority(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()
-            .all(|side| side.has_quorum(side.quorum.replicas() / 2 + 1, granted))
+            .all(|side| side.has_quorum(side.quorum.replica_count() / 2 + 1, granted))
     }
 
     /// Returns the highest value that a simple majority of the voters has reached on every side.
@@ -215,15 +215,18 @@ impl Configuration {
 
     /// Returns the commit index, given each member's `stored` index.
     pub fn committed_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
-        let side_value = |side: &Voters| side.quorum_value(side.quorum.commit(), stored);
+        let side_value = |side: &Voters| side.quorum_value(side.quorum.commit_quorum(), stored);
         self.sides().map(side_value).min().unwrap_or(0)
     }
 
     /// Returns the index up to which any future leader has every entry. If acknowledged writes survive a failover, this is
     /// the commit index; otherwise more replicas must store the entries.
-    pub fn secured_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
+    pub fn safe_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
         let side_value = |side: &Voters| {
-            let required = side.quorum.commit().max(side.quorum.confirm());
+            let required = side
+                .quorum
+                .commit_quorum()
+                .max(side.quorum.confirm_quorum());
             side.quorum_value(required, stored)
         };
         self.sides().map(side_value).min().unwrap_or(0)
@@ -236,7 +239,7 @@ impl Configuration {
         stored: impl Fn(Member) -> Index + Copy,
     ) -> Index {
         let side_value = |side: &Voters| {
-            let required = side.quorum.acknowledge().max(min_replicas);
+            let required = side.quorum.write_quorum().max(min_replicas);
             side.quorum_value(required, stored)
         };
         self.sides().map(side_value).min().unwrap_or(0)
@@ -245,7 +248,7 @@ impl Configuration {
     /// Whether the commit quorum suffices to acknowledge a write. `min_replicas` can raise the requirement above W.
     pub fn commit_implies_ack(&self, min_replicas: u8) -> bool {
         self.sides()
-            .all(|side| side.quorum.acknowledge().max(min_replicas) <= side.quorum.commit())
+            .all(|side| side.quorum.write_quorum().max(min_replicas) <= side.quorum.commit_quorum())
     }
 
     /// Whether enough members are `reachable` to acknowledge a write.
@@ -255,7 +258,7 @@ impl Configuration {
         reachable: impl Fn(Member) -> bool + Copy,
     ) -> bool {
         self.sides().all(|side| {
-            let required = side.quorum.acknowledge().max(min_replicas);
+            let required = side.quorum.write_quorum().max(min_replicas);
             side.has_quorum(required, reachable)
         })
     }
@@ -266,14 +269,15 @@ impl Configuration {
         min_replicas: u8,
         is_following: impl Fn(Member) -> bool + Copy,
     ) -> bool {
-        self.sides()
-            .all(|side| side.has_quorum(side.quorum.confirm().max(min_replicas), is_following))
+        self.sides().all(|side| {
+            side.has_quorum(side.quorum.confirm_quorum().max(min_replicas), is_following)
+        })
     }
 
     /// Returns the latest leadership confirmation round to which enough replicas have responded.
     pub fn confirmed_round(&self, min_replicas: u8, round: impl Fn(Member) -> u64 + Copy) -> u64 {
         let side_value = |side: &Voters| {
-            let required = side.quorum.confirm().max(min_replicas);
+            let required = side.quorum.confirm_quorum().max(min_replicas);
             side.quorum_value(required, round)
         };
         self.sides().map(side_value).min().unwrap_or(0)

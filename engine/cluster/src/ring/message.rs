@@ -102,7 +102,7 @@ pub enum Body {
     },
     /// The recipient is no longer a member: a committed configuration excludes it.
     Removed {
-        /// The index of that configuration, with the term of the last secured entry.
+        /// The index of that configuration, with the term of the last entry that no failover can undo.
         at: LogId,
     },
     /// The addressed replica has been destroyed permanently.
@@ -143,7 +143,7 @@ pub enum Body {
         /// The commit index.
         upto: Index,
     },
-    /// Like `ReadIndexRequest`, from an unflagged replica: the request itself counts as a confirmation of the leader.
+    /// Like `ReadIndexRequest`, from a replica that has lost no entries: the request itself confirms the leadership.
     ConfirmingIndexRequest {
         /// Identifies the request.
         token: u64,
@@ -183,7 +183,7 @@ pub struct Append {
     pub commit: Index,
     /// The leadership confirmation round that the response counts towards.
     pub round: u64,
-    /// A flagged follower's nonce, and the leader's last index when it first echoed that nonce (rule 9).
+    /// The nonce of a follower that may have lost entries, and the leader's last index when it first echoed it (rule 9).
     pub nonce: Option<(u64, Index)>,
     /// The first entry of each recent term in the leader's log, oldest first.
     pub terms: Vec<LogId>,
@@ -231,7 +231,7 @@ pub struct LogMismatch {
 
 /// The metadata of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotHead {
+pub struct SnapshotHeader {
     /// The snapshot's id, unique within its leader.
     pub id: u64,
     /// The last applied entry in the snapshot.
@@ -241,14 +241,14 @@ pub struct SnapshotHead {
     /// The latest configuration at or before `at`.
     pub configuration: Configuration,
     /// The index of the configuration's entry.
-    pub configured_at: Index,
+    pub config_index: Index,
 }
 
 /// A part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotPart {
     /// The metadata of the snapshot.
-    pub head: SnapshotHead,
+    pub head: SnapshotHeader,
     /// The part's sequence number, starting at 0.
     pub number: u64,
     /// Whether this is the snapshot's last part.

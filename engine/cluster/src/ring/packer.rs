@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use trilith_redis::command::MAX_SHARED_BYTES;
 
-/// Bounds the memory that the first entry of a log keeps alive beyond its own size.
+/// The maximum size of a shared buffer. It limits the memory that a log's oldest entry keeps alive beyond its own size.
 const MAX_BUFFER_BYTES: usize = 16 << 10;
 
 /// Copies small payloads into shared buffers. Use it only for the entries of one range, which are freed in order.

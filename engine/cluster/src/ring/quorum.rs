@@ -11,7 +11,7 @@ use trilith_store::{Error, ErrorKind, Result};
 /// ```
 /// use trilith_cluster::ring::Quorum;
 /// let balanced = Quorum::new(3, 2, 2)?;
-/// assert_eq!((balanced.elect(), balanced.commit(), balanced.confirm()), (2, 2, 2));
+/// assert_eq!((balanced.election_quorum(), balanced.commit_quorum(), balanced.confirm_quorum()), (2, 2, 2));
 /// assert!(balanced.reads_are_strong() && balanced.writes_survive());
 /// let asynchronous = Quorum::new(3, 1, 1)?;
 /// assert!(!asynchronous.reads_are_strong() && !asynchronous.writes_survive());
@@ -64,22 +64,22 @@ impl Quorum {
     }
 
     /// The replication factor (N).
-    pub fn replicas(self) -> u8 {
+    pub fn replica_count(self) -> u8 {
         self.n
     }
 
     /// The number of replicas that must store a write before it is acknowledged (W).
-    pub fn acknowledge(self) -> u8 {
+    pub fn write_quorum(self) -> u8 {
         self.w
     }
 
     /// The configured read quorum (R).
-    pub fn read(self) -> u8 {
+    pub fn read_quorum(self) -> u8 {
         self.r
     }
 
     /// The number of votes needed to elect a leader (E).
-    pub fn elect(self) -> u8 {
+    pub fn election_quorum(self) -> u8 {
         let majority = self.n / 2 + 1;
         if self.reads_are_strong() {
             majority.max(self.n - self.w + 1)
@@ -89,13 +89,13 @@ impl Quorum {
     }
 
     /// The number of replicas, including the leader, needed to commit an entry (C).
-    pub fn commit(self) -> u8 {
+    pub fn commit_quorum(self) -> u8 {
         self.w.min(self.n - self.n / 2)
     }
 
     /// The number of replicas, including the leader, needed to confirm that no newer leader exists (K).
-    pub fn confirm(self) -> u8 {
-        self.n - self.elect() + 1
+    pub fn confirm_quorum(self) -> u8 {
+        self.n - self.election_quorum() + 1
     }
 
     /// Whether reads are strong by default: W + R > N.
@@ -105,17 +105,17 @@ impl Quorum {
 
     /// Whether acknowledged writes survive a failover: W + E > N.
     pub fn writes_survive(self) -> bool {
-        self.w + self.elect() > self.n
+        self.w + self.election_quorum() > self.n
     }
 
     /// The failures that the range tolerates.
-    pub fn tolerates(self) -> Tolerance {
+    pub fn tolerance(self) -> Tolerance {
         // A leader steps down unless K replicas confirm it.
-        let confirm = self.confirm();
+        let confirm = self.confirm_quorum();
         Tolerance {
-            writes: self.n - self.w.max(self.commit()).max(confirm),
+            writes: self.n - self.w.max(self.commit_quorum()).max(confirm),
             reads: self.n - if self.reads_are_strong() { confirm } else { 1 },
-            elections: self.n - self.elect(),
+            elections: self.n - self.election_quorum(),
             disks: if self.writes_survive() { self.w - 1 } else { 0 },
         }
     }
@@ -141,7 +141,11 @@ mod tests {
     fn quorum_sizes_match_the_documented_table() {
         let row = |n, w, r| {
             let quorum = Quorum::new(n, w, r).unwrap();
-            [quorum.elect(), quorum.commit(), quorum.confirm()]
+            [
+                quorum.election_quorum(),
+                quorum.commit_quorum(),
+                quorum.confirm_quorum(),
+            ]
         };
         assert_eq!(row(3, 2, 2), [2, 2, 2]);
         assert_eq!(row(3, 3, 1), [2, 2, 2]);
@@ -153,7 +157,7 @@ mod tests {
     #[test]
     fn tolerated_failures_follow_from_the_quorum_sizes() {
         let tolerates = |n, w, r| {
-            let limit = Quorum::new(n, w, r).unwrap().tolerates();
+            let limit = Quorum::new(n, w, r).unwrap().tolerance();
             [limit.writes, limit.reads, limit.elections, limit.disks]
         };
         assert_eq!(tolerates(3, 2, 2), [1, 1, 1, 1]);
@@ -166,20 +170,23 @@ mod tests {
 
     #[test]
     fn two_leaders_are_never_elected_in_one_term() {
-        assert!(all().all(|quorum| 2 * quorum.elect() > quorum.replicas()));
+        assert!(all().all(|quorum| 2 * quorum.election_quorum() > quorum.replica_count()));
     }
 
     #[test]
     fn a_confirmed_leader_has_no_successor() {
-        assert!(all().all(|quorum| quorum.confirm() + quorum.elect() > quorum.replicas()));
+        assert!(
+            all().all(|quorum| quorum.confirm_quorum() + quorum.election_quorum()
+                > quorum.replica_count())
+        );
     }
 
     #[test]
     fn strong_reads_imply_that_election_and_write_quorums_intersect() {
         let strong = all().filter(|quorum| quorum.reads_are_strong());
         for quorum in strong {
-            let overlap = quorum.elect() + quorum.acknowledge();
-            assert!(overlap > quorum.replicas(), "{quorum}");
+            let overlap = quorum.election_quorum() + quorum.write_quorum();
+            assert!(overlap > quorum.replica_count(), "{quorum}");
             assert!(quorum.writes_survive(), "{quorum}");
         }
     }

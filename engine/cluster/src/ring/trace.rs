@@ -49,7 +49,8 @@ pub enum Event {
         /// The term that it led.
         term: Term,
         /// The reason for stepping down.
-        why: &'static str,
+        #[serde(rename = "why")]
+        reason: &'static str,
     },
     /// An entry was appended.
     Appended {
@@ -93,7 +94,8 @@ pub enum Event {
         index: Index,
     },
     /// The replica's members or quorums changed, possibly to a joint configuration.
-    Configured {
+    #[serde(rename = "configured")]
+    ConfigChanged {
         /// The index of the configuration entry.
         at: Index,
         /// The voters.
@@ -116,25 +118,29 @@ pub enum Event {
         at: LogId,
     },
     /// This replica may have lost entries that it had stored.
-    Amnesiac,
+    #[serde(rename = "amnesiac")]
+    LossFlagSet,
     /// A follower is missing entries that it had reported as stored, and has not detected the loss.
     EntriesLost {
         /// The follower's node.
         node: NodeId,
     },
     /// This replica has caught up with a leader, and is no longer flagged as possibly having lost entries.
-    Remembered,
+    #[serde(rename = "remembered")]
+    LossFlagCleared,
     /// This replica's state differs from the leader's log; entries were written to the lost-writes file.
     Diverged {
         /// The last entry that the two logs have in common.
-        behind: LogId,
+        #[serde(rename = "behind")]
+        last_common: LogId,
         /// The number of lost entries.
         entries: u64,
     },
     /// An operator made this replica the range's only member. Later entries on the other replicas are lost.
     Recovered {
         /// This replica's last entry.
-        behind: LogId,
+        #[serde(rename = "behind")]
+        last: LogId,
     },
     /// A replica's state differs from the others' at the same index, and will be replaced.
     Mismatch {
@@ -145,7 +151,8 @@ pub enum Event {
     },
     /// All replicas responded to a scrub, but no state has a majority. The correct state is unknown, so no replica is
     /// replaced.
-    Undecided {
+    #[serde(rename = "undecided")]
+    ScrubInconclusive {
         /// The index at which the states were compared.
         at: Index,
     },

@@ -46,20 +46,20 @@ pub fn save<H: Host>(shared: &Shared<H>) -> Result<Reply, Reply> {
 
 /// Changes the users on all nodes. `edit` is applied to the current rules, and reapplied if another client changes the same
 /// users concurrently, or if a node failure leaves the outcome unknown. `identity` belongs to the requesting connection,
-/// which stays admitted whatever it changed.
+/// which stays authenticated even if the edit changes its own password.
 pub async fn change<H: Host>(
     identity: &mut Identity,
     shared: &Shared<H>,
     host: &H,
     edit: &UserEdit,
 ) -> Result<Reply, Reply> {
-    let reply = change_all(shared, host, edit).await?;
+    let reply = apply_edit(shared, host, edit).await?;
     identity.keep_authenticated();
     Ok(reply)
 }
 
 /// Like [`change`], without a connection.
-pub async fn change_all<H: Host>(
+pub async fn apply_edit<H: Host>(
     shared: &Shared<H>,
     host: &H,
     edit: &UserEdit,
@@ -94,7 +94,7 @@ pub async fn change_all<H: Host>(
                 "ACL rule '{rule}' is not supported by older nodes in the cluster; upgrade all nodes first"
             )));
         }
-        if window.is_over(host) {
+        if window.is_expired(host) {
             if in_doubt.is_some() {
                 break;
             }

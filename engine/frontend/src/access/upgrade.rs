@@ -4,7 +4,7 @@ use trilith_cluster::ring::meta::{ClusterMap, UserChange};
 use trilith_redis::command::table::find;
 use trilith_session::access::is_unimplemented;
 
-/// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
+/// The first semantics version in which ACL rules may name unimplemented commands. An older node would disable such a user.
 const SINCE_SEMANTICS: u8 = 4;
 
 /// Commands introduced with `SINCE_SEMANTICS`. They are never logged, so the command table has no version for them.

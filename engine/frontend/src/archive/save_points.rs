@@ -43,23 +43,30 @@ impl SavePoints {
 
     /// The longest interval, or `None` if automatic snapshots are disabled.
     pub fn longest(&self) -> Option<Duration> {
-        self.points.iter().map(|point| point.after).max()
+        self.points.iter().map(|point| point.min_interval).max()
     }
 }
 
 fn parse_point(seconds: &str, changes: &str) -> Option<SavePoint> {
     let seconds = parse_seconds(seconds).ok().filter(|&seconds| seconds > 0)?;
     Some(SavePoint {
-        after: Duration::from_secs(seconds),
+        min_interval: Duration::from_secs(seconds),
         changes: changes.parse().ok()?,
     })
 }
 
 impl fmt::Display for SavePoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, SavePoint { after, changes }) in self.points.iter().enumerate() {
+        for (
+            index,
+            SavePoint {
+                min_interval,
+                changes,
+            },
+        ) in self.points.iter().enumerate()
+        {
             let separator = if index == 0 { "" } else { " " };
-            write!(f, "{separator}{} {changes}", after.as_secs())?;
+            write!(f, "{separator}{} {changes}", min_interval.as_secs())?;
         }
         Ok(())
     }

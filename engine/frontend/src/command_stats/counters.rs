@@ -13,7 +13,7 @@ use trilith_session::CommandId;
 use trilith_store::striped::Striped;
 
 use super::histogram::Histogram;
-use super::prometheus::BOUNDS;
+use super::prometheus::BUCKET_BOUNDS;
 use crate::live_settings::Percentiles;
 
 /// The counters and latency histograms of all commands.
@@ -67,8 +67,8 @@ pub struct Totals {
     pub failed: u64,
     /// The sum of the latencies in the histogram.
     pub total_ns: u64,
-    /// The number of latencies below each of [`BOUNDS`].
-    pub cumulative_counts: [u64; BOUNDS.len()],
+    /// The number of latencies below each of [`BUCKET_BOUNDS`].
+    pub cumulative_counts: [u64; BUCKET_BOUNDS.len()],
     /// The number of latencies in the histogram.
     pub samples: u64,
 }
@@ -136,7 +136,8 @@ impl CommandStats {
         self.rows.iter().filter_map(|row| {
             let counters = row.counters.get()?;
             let histograms = counters.stripes().map(|stripe| &stripe.histogram);
-            let (cumulative_counts, samples) = Histogram::cumulative_counts(histograms, BOUNDS);
+            let (cumulative_counts, samples) =
+                Histogram::cumulative_counts(histograms, BUCKET_BOUNDS);
             let totals = Totals {
                 calls: sum(counters, |stripe| &stripe.calls),
                 rejected: sum(counters, |stripe| &stripe.rejected),

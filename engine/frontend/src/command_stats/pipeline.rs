@@ -49,7 +49,7 @@ impl PipelineStats {
     }
 
     /// Removes the current command from the call count, because it is queued or rejected. Returns its ID.
-    pub fn uncount(&mut self) -> Option<CommandId> {
+    pub fn undo_call(&mut self) -> Option<CommandId> {
         let index = self.current.take()?;
         let (id, counts) = &mut self.rows[index];
         counts.calls -= 1;
@@ -58,7 +58,7 @@ impl PipelineStats {
 
     /// Counts the current command as rejected before execution.
     pub fn reject(&mut self) {
-        if let Some(id) = self.uncount() {
+        if let Some(id) = self.undo_call() {
             let index = self.row_index(id);
             self.rows[index].1.rejected += 1;
         }
@@ -80,10 +80,10 @@ impl PipelineStats {
         }
     }
 
-    /// Adds the completed commands to the shared counters, which the current command may report. That command is not yet
-    /// included.
+    /// Adds the completed commands to the shared counters, so that the current command (such as INFO) can report them. The
+    /// current command itself is not added yet.
     pub fn flush_completed(&mut self, shared: &CommandStats, now: Duration) {
-        let current = self.uncount();
+        let current = self.undo_call();
         self.end(shared, now);
         self.begin(now);
         self.begin_command(current);

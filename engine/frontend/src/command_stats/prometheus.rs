@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::counters::{CommandStats, Totals};
 
 /// The histogram's bucket bounds, as base-2 exponents of nanoseconds: from a microsecond to 17 seconds.
-pub const BOUNDS: [u32; 13] = [10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34];
+pub const BUCKET_BOUNDS: [u32; 13] = [10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 34];
 
 /// A per-command counter: its name, help text and accessor.
 type Counter = (&'static str, &'static str, fn(&Totals) -> u64);
@@ -48,7 +48,7 @@ impl CommandStats {
         for (command, totals) in all.iter().filter(|(_, totals)| totals.calls > 0) {
             let label = format!("command=\"{command}\"");
             let (count, sum_s) = (totals.samples, totals.total_ns as f64 / 1e9);
-            let bounds = BOUNDS.map(|bits| ((1_u64 << bits) as f64 / 1e9).to_string());
+            let bounds = BUCKET_BOUNDS.map(|bits| ((1_u64 << bits) as f64 / 1e9).to_string());
             let buckets = bounds.into_iter().zip(totals.cumulative_counts);
             for (bound, count) in buckets.chain([("+Inf".to_owned(), count)]) {
                 let _ = writeln!(page, "{DURATION}_bucket{{{label},le=\"{bound}\"}} {count}");

@@ -80,7 +80,7 @@ impl<H: Host> Connection<H> {
         let class = self.client.pause_class(args, &|args| {
             Some(!declared_flags(args, scripts, &libraries)?.no_writes)
         });
-        let Some(class) = class.filter(|&class| hub.pause_left(class).is_some()) else {
+        let Some(class) = class.filter(|&class| hub.pause_remaining(class).is_some()) else {
             return Ok(true);
         };
         // Earlier commands are not delayed.
@@ -90,7 +90,7 @@ impl<H: Host> Connection<H> {
         let host = self.host.clone();
         let mut unpaused = pin!(hub.wait_unpaused(class, |time| sleep(&host, time)));
         let mut is_over = false;
-        while self.keep_waiting().await? {
+        while self.flush_while_blocked().await? {
             if is_over {
                 self.client.entry.set_paused(false, hub.clients.now_s());
                 return Ok(true);
@@ -161,9 +161,9 @@ impl<H: Host> Shared<H> {
         let slow_log_us = settings.get(Setting::SlowLogLogSlowerThan);
         if u64::try_from(slow_log_us).is_ok_and(|us| elapsed >= Duration::from_micros(us)) {
             let limits = SlowLogLimits {
-                entries: settings.size(Setting::SlowLogMaxLen),
-                arguments: settings.size(Setting::SlowLogEntryMaxArgc),
-                argument_bytes: settings.size(Setting::SlowLogEntryMaxStringLen),
+                entries: settings.get_usize(Setting::SlowLogMaxLen),
+                arguments: settings.get_usize(Setting::SlowLogEntryMaxArgc),
+                argument_bytes: settings.get_usize(Setting::SlowLogEntryMaxStringLen),
             };
             let others = slow.commands.saturating_sub(1);
             self.slow_log

@@ -37,7 +37,7 @@ impl<H: Host> Connection<H> {
             let mut batch_slots = slots.filter(|(_, slot)| !matches!(slot, ReplySlot::Ready(_)));
             let next = (!self.batch.is_empty()).then(|| batch_slots.nth(replies.len()));
             let completed = next.flatten().map_or(self.slots.len(), |(index, _)| index);
-            let held_bytes = self.held_bytes(&replies) + self.batch.buffered_bytes();
+            let held_bytes = self.pending_reply_bytes(&replies) + self.batch.buffered_bytes();
             self.write_replies(replies, completed, held_bytes).await?;
         }
         self.end_writes();
@@ -46,7 +46,7 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
-    /// Returns the rejection of a write that bypasses the batch, if its client has disconnected during an outage.
+    /// Returns an error reply if the client has disconnected during an outage. For writes that do not go through the batch.
     pub(super) async fn reject_abandoned(&mut self) -> Option<Reply> {
         if self.may_hide_disconnect() {
             // The check below treats a broken connection as a disconnect.
@@ -55,7 +55,7 @@ impl<H: Host> Connection<H> {
         (self.host).reject_abandoned(&mut self.batch, &self.socket.stream.client())
     }
 
-    /// Whether the next write depends on a check for a disconnect, which unread input could hide.
+    /// Whether the driver will check for a disconnect before the next write, while unread input could hide the EOF.
     #[inline]
     fn may_hide_disconnect(&self) -> bool {
         self.socket.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
@@ -92,18 +92,18 @@ impl<H: Host> Connection<H> {
             |slot: &ReplySlot<H>| matches!(slot, ReplySlot::Script(..) | ReplySlot::Transaction(_));
         if self.slots.iter().any(has_effects) {
             // Boxed, to keep the connection's future small.
-            Box::pin(self.release_effects(&mut replies)).await;
+            Box::pin(self.run_deferred_effects(&mut replies)).await;
         }
         replies
     }
 
     /// The memory used by `replies` and by the replies that are queued in slots.
-    fn held_bytes(&self, replies: &[Reply]) -> usize {
+    fn pending_reply_bytes(&self, replies: &[Reply]) -> usize {
         let ready = self.slots.iter().filter_map(|slot| match slot {
             ReplySlot::Ready(reply) => Some(reply),
             _ => None,
         });
-        replies.iter().chain(ready).map(Reply::held_bytes).sum()
+        replies.iter().chain(ready).map(Reply::memory_bytes).sum()
     }
 
     /// Writes the first `completed` slots, filling in the batch's replies. `queued_bytes` is the memory used by all replies
@@ -143,9 +143,9 @@ impl<H: Host> Connection<H> {
                     reply
                 }
             };
-            // A small remainder is not worth measuring.
+            // Stop tracking the size once it is below the threshold for memory accounting.
             queued_bytes = match queued_bytes > UNCOUNTED_BYTES {
-                true => queued_bytes.saturating_sub(reply.held_bytes()),
+                true => queued_bytes.saturating_sub(reply.memory_bytes()),
                 false => 0,
             };
             match reply {
@@ -155,7 +155,7 @@ impl<H: Host> Connection<H> {
                 reply if reply.has_long() => {
                     Box::pin(send_paged(reply, queued_bytes, protocol, &mut self.socket)).await?
                 }
-                // Moved, so that it is freed before the connection waits for the client.
+                // Take ownership, so that the reply is freed before the connection waits for the client.
                 reply => self.socket.encoder(protocol).reply(&reply),
             }
             if self.socket.out.len() >= FLUSH_BYTES {
@@ -184,7 +184,7 @@ async fn send_bulk<H: Host>(
     Ok(())
 }
 
-/// Streams a reply that is or contains a long reply, as fast as the client reads it.
+/// Streams a reply that is or contains a long (paged) reply, as fast as the client reads it.
 async fn send_paged<H: Host>(
     reply: Reply,
     queued_bytes: usize,

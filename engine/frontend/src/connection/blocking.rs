@@ -36,8 +36,8 @@ struct BlockedPermit<H: Host> {
 
 impl<H: Host> BlockedPermit<H> {
     fn rejection(&self) -> Option<Rejection> {
-        // A change made through another node is acknowledged once this node has the cluster map, which is before the next
-        // poll.
+        // An ACL change made through another node is acknowledged once this node has the cluster map, so load its users now
+        // instead of at the next poll.
         refresh_users(&self.host, &self.shared);
         let access = &self.shared.hub.access;
         access.check_request(&mut self.identity.clone(), &self.args)
@@ -102,7 +102,7 @@ impl<H: Host> Connection<H> {
             self.reply(reply);
         }
         io_result?;
-        // A long reply is still queued in its slot.
+        // A long (paged) reply is still queued in its slot; write it now.
         self.finish_batch().await
     }
 
@@ -136,8 +136,8 @@ impl<H: Host> Connection<H> {
             entry.unblock(shared.hub.clients.now_s());
             // The socket future may be stalled on earlier replies. This reply stays in memory until the client has read
             // them.
-            (entry.buffers.replies_queued).store(reply.held_bytes(), Relaxed);
-            shared.hub.clients.count_buffers(&entry);
+            (entry.buffers.replies_queued).store(reply.memory_bytes(), Relaxed);
+            shared.hub.clients.account_buffers(&entry);
             drop(is_running);
             reply
         };
@@ -156,7 +156,7 @@ impl<H: Host> Connection<H> {
         permit: &BlockedPermit<H>,
         deny: oneshot::Sender<Reply>,
     ) -> io::Result<()> {
-        while self.keep_waiting().await? && !self.client.needs_authentication() {
+        while self.flush_while_blocked().await? && !self.client.needs_authentication() {
             if let Some(denial) = permit.denial() {
                 // Fails only if the command has already finished.
                 let _result = deny.send(denial);
@@ -170,7 +170,7 @@ impl<H: Host> Connection<H> {
     }
 
     /// Sends earlier replies and messages while a command waits. Returns `false` if the connection must close.
-    pub(super) async fn keep_waiting(&mut self) -> io::Result<bool> {
+    pub(super) async fn flush_while_blocked(&mut self) -> io::Result<bool> {
         if !self.socket.is_muted {
             self.client.deliver(&mut self.socket.out);
         }
@@ -178,7 +178,7 @@ impl<H: Host> Connection<H> {
         let must_close =
             self.socket.is_eof || self.client.entry.outbox.is_closed() || self.shared.is_stopping();
         let is_within_limit =
-            self.socket.input.len() <= self.shared.settings.size(Setting::QueryBufferLimit);
+            self.socket.input.len() <= self.shared.settings.get_usize(Setting::QueryBufferLimit);
         if !must_close && !is_within_limit {
             self.count_query_overflow();
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::{Command, Reply, Session};
+use trilith_redis::command::{Command, Reply, SessionCommand};
 use trilith_session::transaction::{
     self, Exec, NO_REPLY, NOT_ALLOWED_IN_MULTI, Outcome, Plan, PlanAction,
 };
@@ -36,7 +36,7 @@ impl<H: Host> Connection<H> {
     /// Adds a transaction to the batch.
     pub(super) async fn exec(&mut self, mut exec: Exec) -> io::Result<()> {
         if self.host.is_standalone_cluster() {
-            exec.log_messages(&self.shared.hub.channels);
+            exec.replicate_messages(&self.shared.hub.channels);
         }
         let consistency = self.quorums.consistency;
         let mut plan = exec.plan();
@@ -104,7 +104,7 @@ impl<H: Host> Connection<H> {
     /// Performs the side effects that the batch's scripts and transactions have outside the store, and completes their
     /// replies. This precedes writing any reply, so that a client which disconnects or reads slowly cannot withhold
     /// committed effects.
-    pub(super) async fn release_effects(&mut self, replies: &mut [Reply]) {
+    pub(super) async fn run_deferred_effects(&mut self, replies: &mut [Reply]) {
         let mut slots = std::mem::take(&mut self.slots);
         let is_in_batch = |slot: &&mut _| !matches!(slot, ReplySlot::Ready(_));
         for (slot, reply) in slots.iter_mut().filter(is_in_batch).zip(replies) {
@@ -154,7 +154,7 @@ impl<H: Host> Connection<H> {
     }
 
     /// Executes a session command that is part of a transaction.
-    async fn run_in_exec(&mut self, session: Session, args: &mut [Bytes]) -> Reply {
+    async fn run_in_exec(&mut self, session: SessionCommand, args: &mut [Bytes]) -> Reply {
         match self.client.handle(session, args) {
             // UNWATCH: the watches have already been cleared.
             HostAction::Transaction => Reply::OK,

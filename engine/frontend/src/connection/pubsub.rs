@@ -1,7 +1,7 @@
 //! Pub/Sub in a standalone cluster, where messages are replicated through the log.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, Session};
+use trilith_redis::command::{Reply, SessionCommand};
 use trilith_session::pubsub::{self, PubSubMessage};
 
 use super::{Connection, ReplySlot};
@@ -14,13 +14,13 @@ const NO_REPLICA: Reply = Reply::error(
     "TRYAGAIN cannot subscribe: this node is joining or drained, and receives no messages; use another node",
 );
 
-const UNWRITABLE: Reply = Reply::error(
+const STORE_UNWRITABLE: Reply = Reply::error(
     "TRYAGAIN cannot subscribe: this node cannot write to its disk, and receives no messages; use another node",
 );
 
 impl<H: Host> Connection<H> {
     /// Adds PUBLISH or SPUBLISH to the batch, like a write.
-    pub(super) fn log_message(&mut self, session: Session, args: &[Bytes]) {
+    pub(super) fn queue_publish(&mut self, session: SessionCommand, args: &[Bytes]) {
         if let Some(error) = self.client.check_subscribed_mode(Some(session), &args[0]) {
             return self.reject(error);
         }
@@ -33,12 +33,16 @@ impl<H: Host> Connection<H> {
         }
     }
 
-    /// Changes subscriptions at a point after all messages that were acknowledged before the command, and before all that
-    /// are published after its confirmation. The publishers of the later messages see the new subscriber count.
-    pub(super) async fn change_shared_subscriptions(&mut self, session: Session, args: &[Bytes]) {
+    /// Changes subscriptions in a standalone cluster. The change is ordered after all messages acknowledged before the
+    /// command, and before all those published after its reply, whose publishers see the new subscriber count.
+    pub(super) async fn change_shared_subscriptions(
+        &mut self,
+        session: SessionCommand,
+        args: &[Bytes],
+    ) {
         if pubsub::subscribes(session) {
             if misses_messages(&self.host) {
-                return self.reply(UNWRITABLE);
+                return self.reply(STORE_UNWRITABLE);
             }
             // Few clients retry a failed SUBSCRIBE, so it succeeds even without a leader. The subscriber is disconnected if
             // it then misses a message.

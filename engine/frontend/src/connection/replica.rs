@@ -19,7 +19,7 @@ use crate::replication::{
     FieldTtlWarning, NOT_CURRENT, await_current, exact_position, max_backlog_bytes, replication_id,
     supervise,
 };
-use crate::wait::unless;
+use crate::wait::interruptible;
 use crate::{Host, Platform};
 
 type Snapshot<H> = archiver::ReplicaSnapshot<<H as Platform>::Storage, <H as Platform>::Runtime>;
@@ -109,12 +109,12 @@ impl<H: Host> Connection<H> {
         let (archiver, replicas) = (self.host.store().archiver(), &self.shared.replicas);
         let handshake = self.handshake.get_or_insert_default();
         let replica = replicas.register(handshake, &self.client.entry.origin)?;
-        let gaps = archiver.stream_gaps();
+        let gaps = archiver.stream_gap_count();
         await_current(&self.host).await?;
         let (snapshot, mut subscription) =
             archiver.subscribe(max_backlog_bytes(&self.shared)).await?;
-        // A range that has moved away since the confirmation would appear to be empty.
-        if archiver.stream_gaps() != gaps {
+        // If a range has moved to another node since `await_current`, the snapshot would show it as empty.
+        if archiver.stream_gap_count() != gaps {
             return Err(NOT_CURRENT);
         }
         let start = subscription.start().await?;
@@ -228,10 +228,12 @@ impl<H: Host> Connection<H> {
             // Read input first, or a steady stream of writes would starve the acknowledgements.
             let has_work = async {
                 if is_idle {
-                    or(backlog.filled(), self.client.entry.outbox.woken()).await;
+                    or(backlog.await_data(), self.client.entry.outbox.woken()).await;
                 }
             };
-            unless(has_work, self.socket.receive(0)).await.transpose()?;
+            interruptible(has_work, self.socket.receive(0))
+                .await
+                .transpose()?;
             self.read_acknowledgements(transfer)?;
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::command::table::{Handler, find, unknown_command};
-use trilith_redis::command::{Reply, Session, subcommand};
+use trilith_redis::command::{Reply, SessionCommand, subcommand};
 use trilith_session::Precheck;
 use trilith_session::clients::ClientEntry;
 
@@ -40,7 +40,10 @@ impl<H: Host> Connection<H> {
         if self.shared.hub.prechecks.contains(Precheck::Access) && !self.is_allowed(args) {
             return Ok(());
         }
-        let is_specific = matches!(session, Session::Info | Session::Role | Session::Sentinel);
+        let is_specific = matches!(
+            session,
+            SessionCommand::Info | SessionCommand::Role | SessionCommand::Sentinel
+        );
         // In subscribed mode, the Sentinel-specific commands get the usual error.
         if !is_specific || self.client.is_in_subscribed_mode() {
             return self.run_session_command(session, args).await;
@@ -55,25 +58,25 @@ impl<H: Host> Connection<H> {
 }
 
 /// Returns the command in `args`, if the Sentinel port supports it and its arity is valid.
-fn parse_sentinel_command(args: &[Bytes]) -> Result<Session, Reply> {
+fn parse_sentinel_command(args: &[Bytes]) -> Result<SessionCommand, Reply> {
     let spec = args.first().and_then(|name| find(name));
     let Some((spec, Handler::Session(session))) = spec.map(|spec| (spec, spec.handler)) else {
         return Err(unknown_command(args));
     };
     let is_supported = match session {
-        Session::Client => ALLOWED_CLIENT_SUBCOMMANDS.contains(&subcommand(args)?.name),
-        Session::Auth
-        | Session::Hello
-        | Session::Info
-        | Session::Ping
-        | Session::PSubscribe
-        | Session::PUnsubscribe
-        | Session::Quit
-        | Session::Reset
-        | Session::Role
-        | Session::Sentinel
-        | Session::Subscribe
-        | Session::Unsubscribe => true,
+        SessionCommand::Client => ALLOWED_CLIENT_SUBCOMMANDS.contains(&subcommand(args)?.name),
+        SessionCommand::Auth
+        | SessionCommand::Hello
+        | SessionCommand::Info
+        | SessionCommand::Ping
+        | SessionCommand::PSubscribe
+        | SessionCommand::PUnsubscribe
+        | SessionCommand::Quit
+        | SessionCommand::Reset
+        | SessionCommand::Role
+        | SessionCommand::Sentinel
+        | SessionCommand::Subscribe
+        | SessionCommand::Unsubscribe => true,
         _ => false,
     };
     match (is_supported, spec.accepts(args.len())) {

@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
 use trilith_redis::command::table::{Flag, unknown_command};
-use trilith_redis::command::{Reply, STORAGE_FULL, Session, subcommand};
+use trilith_redis::command::{Reply, STORAGE_FULL, SessionCommand, subcommand};
 use trilith_session::{HostAction, databases, waits_for_replies};
 
 use super::{Connection, ReplySlot, SlowBatch};
@@ -20,13 +20,13 @@ impl<H: Host> Connection<H> {
     /// Executes a command about the connection or the server.
     pub(super) async fn run_session_command(
         &mut self,
-        session: Session,
+        session: SessionCommand,
         args: &mut [Bytes],
     ) -> io::Result<()> {
-        if matches!(session, Session::Publish | Session::SPublish)
+        if matches!(session, SessionCommand::Publish | SessionCommand::SPublish)
             && self.host.is_standalone_cluster()
         {
-            self.log_message(session, args);
+            self.queue_publish(session, args);
             return Ok(());
         }
         if waits_for_replies(session) {
@@ -34,7 +34,7 @@ impl<H: Host> Connection<H> {
             self.stats
                 .flush_completed(&self.shared.command_stats, self.shared.now());
         }
-        if session == Session::Client {
+        if session == SessionCommand::Client {
             // CLIENT may report on this connection, so update its statistics first.
             let args_bytes = args.iter().map(Bytes::len).sum();
             self.client
@@ -44,7 +44,7 @@ impl<H: Host> Connection<H> {
             self.reject(error);
             return Ok(());
         }
-        if session == Session::SwapDb
+        if session == SessionCommand::SwapDb
             && let Some(command) = databases::swap_command(args, self.host.mode())
         {
             self.quorums.record_write();
@@ -55,14 +55,14 @@ impl<H: Host> Connection<H> {
         let stopwatch = Stopwatch::start::<H>(limit, &self.shared.hub);
         let reply = match self.client.handle(session, args) {
             HostAction::NoReply => return Ok(()),
-            HostAction::Execute if session == Session::Eval => {
+            HostAction::Execute if session == SessionCommand::Eval => {
                 self.queue_script(args).await;
                 return Ok(());
             }
-            HostAction::Execute if session == Session::Sync => {
+            HostAction::Execute if session == SessionCommand::Sync => {
                 return Box::pin(self.replicate(args)).await;
             }
-            HostAction::Execute if session == Session::Wait => {
+            HostAction::Execute if session == SessionCommand::Wait => {
                 return Box::pin(self.run_wait(&args[1..])).await;
             }
             HostAction::Transaction => return self.transact(session, args).await,
@@ -92,7 +92,7 @@ impl<H: Host> Connection<H> {
                 self.client.reset(&mut self.socket.out)
             }
             HostAction::Execute
-                if session == Session::Shutdown
+                if session == SessionCommand::Shutdown
                     && has_at_most_one_of(args, &["nosave", "save"]) =>
             {
                 tracing::info!("shutdown requested by a client");
@@ -121,7 +121,7 @@ impl<H: Host> Connection<H> {
     pub(super) async fn reply_to(
         &mut self,
         action: HostAction,
-        session: Session,
+        session: SessionCommand,
         args: &[Bytes],
     ) -> Option<Reply> {
         if changes_map(&action, session, args)
@@ -149,82 +149,93 @@ impl<H: Host> Connection<H> {
 
     /// Executes a command that the session delegates to its host. Large futures are boxed, to keep the connection's future
     /// small.
-    async fn run_host_command(&mut self, session: Session, args: &[Bytes]) -> Option<Reply> {
-        if session == Session::Ring {
-            // Earlier writes have their outcomes, so a RING FENCE in their transaction must not wait for them.
+    async fn run_host_command(&mut self, session: SessionCommand, args: &[Bytes]) -> Option<Reply> {
+        if session == SessionCommand::Ring {
+            // Earlier writes have finished. Unregister the writer, or a RING FENCE in the same transaction would wait for it.
             self.end_writes();
         }
-        if session == Session::Function && is_write(args) && !self.begin_writes() {
+        if session == SessionCommand::Function && is_write(args) && !self.begin_writes() {
             return Some(fence::FENCED);
         }
         let (shared, host) = (&self.shared, &self.host);
         Some(match session {
-            Session::ReplConf => return Box::pin(self.replconf(&args[1..])).await,
-            Session::Role => replication::role(shared, host),
-            Session::Ring if args[1].eq_ignore_ascii_case(b"fence") => {
+            SessionCommand::ReplConf => return Box::pin(self.replconf(&args[1..])).await,
+            SessionCommand::Role => replication::role(shared, host),
+            SessionCommand::Ring if args[1].eq_ignore_ascii_case(b"fence") => {
                 Box::pin(fence::execute(&args[2..], &shared.fence, &shared.hub, host)).await
             }
-            Session::Config => {
+            SessionCommand::Config => {
                 let identity = &mut self.client.identity;
                 Box::pin(config::execute(args, identity, shared, host)).await
             }
-            Session::Memory => memory::execute(args, self.client.database(), shared, host).await,
-            Session::Function => Box::pin(scripting::execute_function(args, shared, host))
+            SessionCommand::Memory => {
+                memory::execute(args, self.client.database(), shared, host).await
+            }
+            SessionCommand::Function => Box::pin(scripting::execute_function(args, shared, host))
                 .await
                 .unwrap_or_else(|error| error),
-            Session::Script => Box::pin(scripting::execute_script(args, &shared.scripts, host))
-                .await
-                .unwrap_or_else(|error| error),
-            Session::Debug => debug::execute(args, host).await,
-            Session::Info => {
+            SessionCommand::Script => {
+                Box::pin(scripting::execute_script(args, &shared.scripts, host))
+                    .await
+                    .unwrap_or_else(|error| error)
+            }
+            SessionCommand::Debug => debug::execute(args, host).await,
+            SessionCommand::Info => {
                 Reply::Verbatim(Box::pin(info::render(&args[1..], shared, host)).await)
             }
-            Session::Compact => Box::pin(host.compact())
+            SessionCommand::Compact => Box::pin(host.compact())
                 .await
                 .map_or_else(Reply::from, |()| Reply::OK),
-            // An RDB snapshot would use the disk space that deletes need.
-            Session::Save | Session::BgSave if host.store().ranges().is_delete_only() => {
+            // In delete-only mode, an RDB snapshot would take the remaining disk space, which deletes need.
+            SessionCommand::Save | SessionCommand::BgSave
+                if host.store().ranges().is_delete_only() =>
+            {
                 STORAGE_FULL
             }
-            Session::Save => archive::execute(host, ArchiveCommand::Save).await,
-            Session::BgSave if has_at_most_one_of(args, &["schedule"]) => {
+            SessionCommand::Save => archive::execute(host, ArchiveCommand::Save).await,
+            SessionCommand::BgSave if has_at_most_one_of(args, &["schedule"]) => {
                 let scheduled = args.len() > 1;
                 archive::execute(host, ArchiveCommand::SaveInBackground { scheduled }).await
             }
-            Session::BgSave | Session::Shutdown => Reply::SYNTAX,
-            Session::BgRewriteAof => archive::execute(host, ArchiveCommand::Rewrite).await,
-            Session::LastSave => archive::execute(host, ArchiveCommand::LastSave).await,
-            Session::Wait => self.wait_in_transaction(&args[1..]),
-            Session::Consistency | Session::WaitAof => {
+            SessionCommand::BgSave | SessionCommand::Shutdown => Reply::SYNTAX,
+            SessionCommand::BgRewriteAof => archive::execute(host, ArchiveCommand::Rewrite).await,
+            SessionCommand::LastSave => archive::execute(host, ArchiveCommand::LastSave).await,
+            SessionCommand::Wait => self.wait_in_transaction(&args[1..]),
+            SessionCommand::Consistency | SessionCommand::WaitAof => {
                 let quorums = &mut self.quorums;
                 Box::pin(consistency::execute(session, &args[1..], quorums, host)).await
             }
-            Session::Asking | Session::Cluster | Session::ReadOnly | Session::ReadWrite
+            SessionCommand::Asking
+            | SessionCommand::Cluster
+            | SessionCommand::ReadOnly
+            | SessionCommand::ReadWrite
                 if host.mode() == Mode::Standalone =>
             {
                 Reply::error("ERR This instance has cluster support disabled")
             }
-            Session::Asking
-            | Session::Cluster
-            | Session::ReadOnly
-            | Session::ReadWrite
-            | Session::Ring => {
+            SessionCommand::Asking
+            | SessionCommand::Cluster
+            | SessionCommand::ReadOnly
+            | SessionCommand::ReadWrite
+            | SessionCommand::Ring => {
                 Box::pin(host.execute_cluster(session, args, &mut self.cluster_session)).await
             }
-            Session::Publish | Session::SPublish => {
+            SessionCommand::Publish | SessionCommand::SPublish => {
                 messages::execute_publish(session, args, &shared.hub, host).await
             }
-            Session::Latency if subcommand(args).is_ok_and(|spec| spec.name == "histogram") => {
+            SessionCommand::Latency
+                if subcommand(args).is_ok_and(|spec| spec.name == "histogram") =>
+            {
                 shared.command_stats.histograms(&args[2..])
             }
-            Session::Latency => {
+            SessionCommand::Latency => {
                 let threshold_ms = shared.settings.get(Setting::LatencyMonitorThreshold);
                 shared.latency.execute(args, threshold_ms)
             }
-            Session::SlowLog => shared.slow_log.execute(args),
+            SessionCommand::SlowLog => shared.slow_log.execute(args),
             // As in Redis: tools send it to find out whether a port is a Sentinel's.
-            Session::Sentinel => unknown_command(args),
-            Session::Lolwut => Reply::Verbatim(lolwut::drawing()),
+            SessionCommand::Sentinel => unknown_command(args),
+            SessionCommand::Lolwut => Reply::Verbatim(lolwut::drawing()),
             _ => return None,
         })
     }
@@ -245,12 +256,12 @@ fn is_write(args: &[Bytes]) -> bool {
 }
 
 /// Whether a command changes the users or the libraries, which all nodes share through the cluster map.
-fn changes_map(action: &HostAction, session: Session, args: &[Bytes]) -> bool {
+fn changes_map(action: &HostAction, session: SessionCommand, args: &[Bytes]) -> bool {
     let equals = |arg: &Bytes, name: &str| arg.eq_ignore_ascii_case(name.as_bytes());
     match (action, session) {
         (HostAction::LoadUsers | HostAction::EditUsers(_), _) => true,
-        (HostAction::Execute, Session::Function) => is_write(args),
-        (HostAction::Execute, Session::Config) => {
+        (HostAction::Execute, SessionCommand::Function) => is_write(args),
+        (HostAction::Execute, SessionCommand::Config) => {
             let mut names = args.iter().skip(2).step_by(2);
             names.any(|name| equals(name, "requirepass")) && equals(&args[1], "set")
         }

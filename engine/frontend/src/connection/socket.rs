@@ -12,7 +12,7 @@ use trilith_redis::command::{Encoder, Protocol};
 use trilith_session::clients::{ClientEntry, UNCOUNTED_BYTES};
 use trilith_store::Runtime;
 
-use crate::wait::{timeout, unless};
+use crate::wait::{interruptible, timeout};
 use crate::{Host, Shared, Stream as _};
 
 /// The minimum capacity of the input buffer for a read.
@@ -27,7 +27,7 @@ const MAX_RETAINED_BYTES: usize = UNCOUNTED_BYTES;
 /// The most input that is buffered from a client that is not reading its replies.
 const MAX_READ_AHEAD_BYTES: usize = 64 * 1024 * 1024;
 
-/// More than a client's kernel can hold after its connection is closed.
+/// Exceeds the input that the client's kernel can still have buffered after the client has closed the connection.
 const MAX_DRAIN_BYTES: usize = 16 << 20;
 /// A client that sends nothing for this long after a complete request has no input left in its send buffer.
 const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -111,7 +111,7 @@ impl<H: Host> BufferedSocket<H> {
         if self.input.capacity() < READ_BYTES {
             self.input.reserve(READ_BYTES);
         }
-        self.count_buffers(0);
+        self.account_buffers(0);
         let count = poll_fn(|context| self.stream.poll_receive(context, &mut self.input)).await?;
         self.was_filled = self.input.len() == self.input.capacity();
         self.reads += 1;
@@ -126,8 +126,8 @@ impl<H: Host> BufferedSocket<H> {
         consumed_bytes + self.input.len() >= READ_BYTES / 2
     }
 
-    /// Receives until the client pauses. If it has closed the connection while the socket was full, the end of the stream
-    /// arrives only after the input that its kernel still holds.
+    /// Reads input until the client goes idle, to detect a disconnect. If the client closed the connection while the socket
+    /// was full, the EOF arrives only after the input that its kernel has buffered.
     #[cold]
     pub async fn drain(&mut self, host: &H) -> io::Result<()> {
         let runtime = host.store().db().runtime();
@@ -158,7 +158,7 @@ impl<H: Host> BufferedSocket<H> {
             self.out = Vec::new();
         }
         self.out_peak = 0;
-        self.count_buffers(0);
+        self.account_buffers(0);
     }
 
     /// Waits for input, allocating a buffer only once the socket is readable.
@@ -167,9 +167,9 @@ impl<H: Host> BufferedSocket<H> {
         self.receive(0).await
     }
 
-    /// Publishes the buffer sizes, and counts large buffers towards the total of all connections. `unsent_bytes` is the
-    /// size of the replies that the socket has not accepted yet.
-    fn count_buffers(&mut self, unsent_bytes: usize) {
+    /// Updates the buffer sizes in the client's entry, and charges large buffers to `maxmemory-clients`. `unsent_bytes` is
+    /// the size of the replies that the socket has not accepted yet.
+    fn account_buffers(&mut self, unsent_bytes: usize) {
         let sizes = &self.entry.buffers;
         let (len, capacity) = (self.input.len(), self.input.capacity());
         sizes.query.store(len, Relaxed);
@@ -177,10 +177,10 @@ impl<H: Host> BufferedSocket<H> {
         (sizes.replies).store(self.out.capacity() + self.sending_bytes, Relaxed);
         sizes.replies_waiting.store(unsent_bytes, Relaxed);
         sizes.replies_peak.store(self.out_peak, Relaxed);
-        self.shared.hub.clients.count_buffers(&self.entry);
+        self.shared.hub.clients.account_buffers(&self.entry);
     }
 
-    /// Records the memory of the replies that are not encoded yet. It counts once the socket is full.
+    /// Records the memory of the replies that are not encoded yet. It is charged to the client once the socket is full.
     pub fn set_queued(&self, bytes: usize) {
         self.entry.buffers.replies_queued.store(bytes, Relaxed);
     }
@@ -225,8 +225,8 @@ impl<H: Host> BufferedSocket<H> {
             self.send_when_ready(None).await?;
         }
         if std::mem::take(&mut self.sending_bytes) > UNCOUNTED_BYTES {
-            // The connection may not wait for input for a long time, and must not be evicted for these bytes meanwhile.
-            self.count_buffers(0);
+            // Release the charge now: the next update may be much later, and these bytes could get the client evicted.
+            self.account_buffers(0);
         }
         Ok(())
     }
@@ -237,7 +237,7 @@ impl<H: Host> BufferedSocket<H> {
         let entry = Arc::clone(&self.entry);
         entry.set_stalled(Some(self.shared.hub.clients.now_s()));
         let unsent_bytes = bytes.map_or(0, <[u8]>::len);
-        self.count_buffers(unsent_bytes);
+        self.account_buffers(unsent_bytes);
         if unsent_bytes > 0 {
             self.shared.hub.clients.limit_output(&entry);
         }
@@ -245,7 +245,7 @@ impl<H: Host> BufferedSocket<H> {
             let may_read = !self.is_eof && self.input.len() < MAX_READ_AHEAD_BYTES;
             if may_read {
                 self.input.reserve(READ_BYTES);
-                self.count_buffers(unsent_bytes);
+                self.account_buffers(unsent_bytes);
             }
             let (stream, input) = (&mut self.stream, &mut self.input);
             let progress = poll_fn(|context| {
@@ -261,7 +261,7 @@ impl<H: Host> BufferedSocket<H> {
                 }
                 stream.poll_receive(context, input).map_ok(Progress::Read)
             });
-            let progress = unless(entry.outbox.closed(), progress)
+            let progress = interruptible(entry.outbox.closed(), progress)
                 .await
                 .ok_or(io::ErrorKind::ConnectionAborted)??;
             match progress {

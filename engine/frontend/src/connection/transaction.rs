@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use trilith_redis::command::{Command, Reply, Session};
+use trilith_redis::command::{Command, Reply, SessionCommand};
 use trilith_session::transaction::{Action, EnqueueResult};
 
 use super::{Connection, redirect};
@@ -21,11 +21,11 @@ impl<H: Host> Connection<H> {
                 &mut self.view,
             )
         };
-        let memory_bytes = self.shared.settings.memory();
+        let memory_bytes = self.shared.settings.memory_budget();
         let id = self.last_command;
         match self.client.enqueue(id, args, memory_bytes, redirect) {
             EnqueueResult::Queued(reply) => {
-                self.stats.uncount();
+                self.stats.undo_call();
                 self.reply(reply);
             }
             EnqueueResult::Rejected(reply) => self.reject(reply),
@@ -37,7 +37,7 @@ impl<H: Host> Connection<H> {
     /// Executes MULTI, EXEC, DISCARD, WATCH and UNWATCH.
     pub(super) async fn transact(
         &mut self,
-        session: Session,
+        session: SessionCommand,
         args: &mut [Bytes],
     ) -> io::Result<()> {
         let reply = match self.client.transact(session, args) {

@@ -1,4 +1,4 @@
-//! WAIT. The cluster's followers are counted from the write quorum, without waiting; Redis replicas are waited for.
+//! WAIT. The number of cluster followers is derived from the write quorum, without waiting. Only Redis replicas are awaited.
 
 use std::io;
 use std::pin::pin;
@@ -11,7 +11,7 @@ use trilith_redis::command::Reply;
 
 use super::Connection;
 use crate::Host;
-use crate::consistency::{WaitRequest, followers};
+use crate::consistency::{WaitRequest, follower_count};
 use crate::replication::{await_acknowledgements, offset_of_writes};
 use crate::wait::timeout;
 
@@ -35,7 +35,7 @@ impl<H: Host> Connection<H> {
     async fn wait_for_replicas(&mut self, request: WaitRequest) -> io::Result<Reply> {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
-        let needed = request.replicas.saturating_sub(self.followers());
+        let needed = request.replicas.saturating_sub(self.follower_count());
         let (mut offset, mut error, start) = (None, None, shared.now());
         let acknowledged = async {
             offset = offset_of_writes(&host).await;
@@ -59,17 +59,17 @@ impl<H: Host> Connection<H> {
     /// Serves the socket until `done` completes or the connection has to end.
     async fn serve_socket_until(&mut self, done: impl Future) -> io::Result<()> {
         let mut done = pin!(done);
-        while self.keep_waiting().await? && !self.await_activity(&mut done).await? {}
+        while self.flush_while_blocked().await? && !self.await_activity(&mut done).await? {}
         Ok(())
     }
 
-    fn followers(&self) -> usize {
-        followers(&self.quorums, &self.host.view(), &self.host.ranges())
+    fn follower_count(&self) -> usize {
+        follower_count(&self.quorums, &self.host.view(), &self.host.ranges())
     }
 
     /// Counts the followers, and the Redis replicas that have acknowledged `offset`.
     fn count_replicas_at(&self, offset: Option<u64>) -> Reply {
-        let replicas = offset.map_or(0, |offset| self.shared.replicas.count_at(offset));
-        Reply::Int((self.followers() + replicas) as i64)
+        let replicas = offset.map_or(0, |offset| self.shared.replicas.count_acked(offset));
+        Reply::Int((self.follower_count() + replicas) as i64)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::{Consistency, RangeStatus, View};
-use trilith_redis::command::{Reply, Session, parse_integer};
+use trilith_redis::command::{Reply, SessionCommand, parse_integer};
 
 use crate::Host;
 use crate::wait::timeout;
@@ -33,13 +33,13 @@ impl Quorums {
 
 /// Executes CONSISTENCY and WAITAOF.
 pub(crate) async fn execute<H: Host>(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     quorums: &mut Quorums,
     host: &H,
 ) -> Reply {
     match session {
-        Session::Consistency => consistency(args, quorums, &host.view()),
+        SessionCommand::Consistency => consistency(args, quorums, &host.view()),
         _ => fsync::wait_aof(args, quorums, host)
             .await
             .unwrap_or_else(|error| error),
@@ -59,19 +59,19 @@ pub fn consistency(mut args: &[Bytes], quorums: &mut Quorums, view: &View) -> Re
         quorums.consistency = requested;
         return Reply::OK;
     }
-    let parse = |name, count, min| parse_quorum(name, count, min, quorum.replicas());
+    let parse = |name, count, min| parse_quorum(name, count, min, quorum.replica_count());
     loop {
         args = match args {
             [] => break,
             [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"w") => {
-                match parse("W", count, quorum.acknowledge()) {
+                match parse("W", count, quorum.write_quorum()) {
                     Ok(w) => requested.w = w,
                     Err(reply) => return reply,
                 }
                 rest
             }
             [name, count, rest @ ..] if name.eq_ignore_ascii_case(b"r") => {
-                match parse("R", count, quorum.read()) {
+                match parse("R", count, quorum.read_quorum()) {
                     Ok(r) => requested.r = r,
                     Err(reply) => return reply,
                 }
@@ -109,8 +109,8 @@ fn parse_quorum(name: &str, arg: &[u8], min: u8, max: u8) -> Result<u8, Reply> {
 fn consistency_reply(consistency: Consistency, quorum: Quorum) -> Reply {
     let field = |name, value: u8| (Reply::fixed(name), Reply::Int(value.into()));
     Reply::Map(vec![
-        field("w", consistency.w.max(quorum.acknowledge())),
-        field("r", consistency.r.max(quorum.read())),
+        field("w", consistency.w.max(quorum.write_quorum())),
+        field("r", consistency.r.max(quorum.read_quorum())),
         field("weak", consistency.weak.into()),
     ])
 }
@@ -137,7 +137,7 @@ impl WaitRequest {
 }
 
 /// Returns the number of followers that are guaranteed to have this connection's acknowledged writes.
-pub fn followers(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> usize {
+pub fn follower_count(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> usize {
     usize::from(effective_w(quorums, view, ranges)) - 1
 }
 
@@ -151,9 +151,9 @@ pub(super) fn parse_timeout_ms(arg: &[u8]) -> Result<u64, Reply> {
 /// them. A range that does not have all of its replicas yet has a lower W.
 pub(super) fn effective_w(quorums: &Quorums, view: &View, ranges: &[RangeStatus]) -> u8 {
     let configured = match &view.map {
-        // With fewer than three nodes, a range has only one voting replica, whatever N is.
-        Some(map) if map.members.len() >= usize::from(map.quorum.replicas()) => {
-            map.quorum.acknowledge()
+        // In a cluster with fewer than N members, a range may have only one voter, so W counts as 1.
+        Some(map) if map.members.len() >= usize::from(map.quorum.replica_count()) => {
+            map.quorum.write_quorum()
         }
         _ => 1,
     };

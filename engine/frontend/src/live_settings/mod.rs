@@ -157,7 +157,7 @@ pub struct LiveSettings {
     pub(crate) save: Mutex<SavePoints>,
     output_limits: Mutex<OutputLimits>,
     pub(crate) initial_memory: u64,
-    /// Held while settings are copied to the sessions, so that the last copy has the newest values.
+    /// Locked while settings are copied to the sessions, so that the last copy has the newest values.
     pub(crate) update_lock: Mutex<()>,
 }
 
@@ -185,18 +185,18 @@ impl LiveSettings {
     }
 
     /// Returns the value of a non-negative setting as a `usize`.
-    pub fn size(&self, setting: Setting) -> usize {
+    pub fn get_usize(&self, setting: Setting) -> usize {
         usize::try_from(self.get(setting).max(0)).unwrap_or(usize::MAX)
     }
 
     /// The memory budget.
-    pub fn memory(&self) -> u64 {
+    pub fn memory_budget(&self) -> u64 {
         self.get(Setting::MaxMemory).unsigned_abs()
     }
 
     /// `maxmemory-policy`.
     pub fn policy(&self) -> EvictionPolicy {
-        EvictionPolicy::ALL[self.size(Setting::MaxMemoryPolicy)]
+        EvictionPolicy::ALL[self.get_usize(Setting::MaxMemoryPolicy)]
     }
 
     /// `max-data`.
@@ -207,7 +207,7 @@ impl LiveSettings {
     /// The limit on the total size of all clients' buffers, in bytes; 0 for no limit.
     pub fn clients_memory(&self) -> usize {
         let bytes = match self.get(Setting::MaxMemoryClients) {
-            percent @ ..0 => self.memory() / 100 * percent.unsigned_abs(),
+            percent @ ..0 => self.memory_budget() / 100 * percent.unsigned_abs(),
             bytes => bytes.unsigned_abs(),
         };
         usize::try_from(bytes).unwrap_or(usize::MAX)
@@ -216,8 +216,8 @@ impl LiveSettings {
     /// The settings that sessions read.
     pub fn for_sessions(&self) -> trilith_session::Settings {
         trilith_session::Settings {
-            max_push_bytes: self.size(Setting::PubSubBufferLimit),
-            max_acl_log_len: self.size(Setting::AclLogMaxLen),
+            max_push_bytes: self.get_usize(Setting::PubSubBufferLimit),
+            max_acl_log_len: self.get_usize(Setting::AclLogMaxLen),
             keyspace_events: EventClasses::from_bits(self.get(Setting::NotifyKeyspaceEvents)),
         }
     }
@@ -271,7 +271,7 @@ pub const ALIASES: [(&str, &str); 12] = [
 ];
 
 /// Resolves an alias to the setting's current name. Other names are returned unchanged.
-pub fn canonical(name: &str) -> &str {
+pub fn canonical_name(name: &str) -> &str {
     let known = ALIASES.iter().find(|(alias, _)| *alias == name);
     known.map_or(name, |(_, current)| current)
 }

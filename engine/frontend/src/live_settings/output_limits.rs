@@ -25,7 +25,7 @@ pub struct OutputLimits {
 
 impl OutputLimits {
     /// The limits that apply unless others are configured.
-    pub fn standard() -> Self {
+    pub fn defaults() -> Self {
         Self::default()
             .with(DEFAULT_OUTPUT_LIMITS)
             .unwrap_or_default()
@@ -33,7 +33,7 @@ impl OutputLimits {
 
     /// Parses the setting. Classes that `text` omits keep their defaults.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        Self::standard().with(text)
+        Self::defaults().with(text)
     }
 
     /// Replaces the limits of the classes that `text` names. The errors are Redis's.
@@ -60,7 +60,7 @@ impl OutputLimits {
         Ok(self)
     }
 
-    /// The equivalent `pubsub-buffer-limit`, for which 0 does not mean unlimited.
+    /// The hard limit of `pubsub` as a value of `pubsub-buffer-limit`, where "unlimited" is `i64::MAX` instead of 0.
     pub fn pubsub_buffer_limit(self) -> i64 {
         match self.pubsub.hard_bytes {
             0 => i64::MAX,

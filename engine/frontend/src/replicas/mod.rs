@@ -119,7 +119,7 @@ impl Replicas {
     }
 
     /// The number of replicas that have loaded their snapshot and acknowledged `offset`.
-    pub fn count_at(&self, offset: u64) -> usize {
+    pub fn count_acked(&self, offset: u64) -> usize {
         let has_offset = |replica: &Arc<Replica>| {
             replica.is_online.load(Relaxed) && replica.offset.load(Relaxed) >= offset
         };
@@ -128,7 +128,7 @@ impl Replicas {
 
     /// Whether `needed` replicas, or all connected ones, have acknowledged `offset`.
     pub(crate) fn has_enough_acks(&self, offset: u64, needed: usize) -> bool {
-        self.count_at(offset) >= needed.min(self.all().len())
+        self.count_acked(offset) >= needed.min(self.all().len())
     }
 
     pub(crate) fn info_fields(&self) -> Vec<(&'static str, String)> {

@@ -33,7 +33,7 @@ pub const NOT_CURRENT: Reply = Reply::error(
 );
 
 /// Fails unless this node applies every write of the cluster.
-fn check_source<H: Host>(host: &H) -> Result<(), Reply> {
+fn check_sync_source<H: Host>(host: &H) -> Result<(), Reply> {
     let members = host.view().map.as_ref().ok_or(NOT_CURRENT)?.members.len();
     match host.mode() {
         Mode::Cluster if members > 1 => Err(SHARDED),
@@ -44,7 +44,7 @@ fn check_source<H: Host>(host: &H) -> Result<(), Reply> {
 
 /// Waits until this node has every acknowledged change of keys and function libraries.
 pub async fn await_current<H: Host>(host: &H) -> Result<(), Reply> {
-    check_source(host)?;
+    check_sync_source(host)?;
     for range in host.mode().ranges() {
         if !host.await_applied(range).await {
             return Err(NOT_CURRENT);

@@ -7,9 +7,9 @@ use futures_lite::future::or;
 use trilith_redis::archiver::{Backlog, EndReason};
 use trilith_session::clients::{ClientEntry, MessageLoss};
 
-use super::check_source;
+use super::check_sync_source;
 use crate::replicas::Replica;
-use crate::wait::{sleep, timeout, unless};
+use crate::wait::{interruptible, sleep, timeout};
 use crate::{Host, Shared};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub async fn supervise<H: Host>(
 ) -> &'static str {
     let ended = async {
         match backlog {
-            Some(backlog) if backlog.ended().await == EndReason::Overflow => TOO_SLOW,
+            Some(backlog) if backlog.await_end().await == EndReason::Overflow => TOO_SLOW,
             Some(_) => GAP,
             None => std::future::pending().await,
         }
@@ -60,12 +60,12 @@ pub async fn supervise<H: Host>(
             if limit.is_exceeded(backlog.bytes() as u64, now_s, &mut over_since_s) {
                 return TOO_SLOW;
             }
-            if check_source(host).is_err() {
+            if check_sync_source(host).is_err() {
                 return GAP;
             }
         }
     };
-    let reason = unless(await_drain(replica, shared, host), or(ended, checks))
+    let reason = interruptible(await_drain(replica, shared, host), or(ended, checks))
         .await
         .unwrap_or("this node is shutting down");
     if reason == TOO_SLOW {

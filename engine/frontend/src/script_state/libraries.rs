@@ -30,8 +30,8 @@ type Sources = BTreeMap<String, Bytes>;
 #[derive(Debug, Default)]
 pub struct Libraries {
     loaded: RwLock<Arc<LoadedLibraries>>,
-    /// Lets one connection load the libraries for all.
-    loading: FifoLock,
+    /// Locked while one connection reloads the libraries; the others wait and share the result.
+    load_lock: FifoLock,
 }
 
 /// The libraries of one version of the cluster map.
@@ -65,7 +65,7 @@ impl Libraries {
         let Some(map) = map.filter(|map| !last().is_current(map.version, now)) else {
             return last();
         };
-        let _loading = self.loading.acquire().await;
+        let _loading = self.load_lock.acquire().await;
         let (before, version) = (last(), map.version);
         if version >= before.version && !before.is_current(version, now) {
             let start = now();
@@ -92,8 +92,8 @@ impl Libraries {
             if changes.is_empty() {
                 return Ok(());
             }
-            // The first attempt may have used up the window by loading the current libraries.
-            if attempt > 0 && window.is_over(host) {
+            // Always make the first attempt, even if loading the current libraries has outlasted the retry window.
+            if attempt > 0 && window.is_expired(host) {
                 break;
             }
             match host.propose(Proposal::Libraries(changes)).await {

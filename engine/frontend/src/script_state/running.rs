@@ -62,8 +62,8 @@ pub struct SlowScripts(Arc<Mutex<Vec<Arc<SlowScript>>>>);
 
 /// Keeps a slow script registered until the guard is dropped.
 pub(crate) struct SlowScriptGuard {
-    pub(crate) run: Arc<SlowScript>,
-    running: SlowScripts,
+    pub(crate) script: Arc<SlowScript>,
+    registry: SlowScripts,
     hub: Arc<Hub>,
 }
 
@@ -77,10 +77,10 @@ impl SlowScriptGuard {
         let mut runs = running.0.lock();
         runs.push(Arc::clone(run));
         hub.prechecks
-            .set(Precheck::Script, busy_after(settings).is_some());
+            .set(Precheck::Script, busy_threshold(settings).is_some());
         Self {
-            run: Arc::clone(run),
-            running: running.clone(),
+            script: Arc::clone(run),
+            registry: running.clone(),
             hub: Arc::clone(hub),
         }
     }
@@ -88,8 +88,8 @@ impl SlowScriptGuard {
 
 impl Drop for SlowScriptGuard {
     fn drop(&mut self) {
-        let mut runs = self.running.0.lock();
-        runs.retain(|run| !Arc::ptr_eq(run, &self.run));
+        let mut runs = self.registry.0.lock();
+        runs.retain(|run| !Arc::ptr_eq(run, &self.script));
         if runs.is_empty() {
             self.hub.prechecks.set(Precheck::Script, false);
         }
@@ -98,13 +98,13 @@ impl Drop for SlowScriptGuard {
 
 /// How long a script runs before other clients get BUSY. `None` if never, which includes a threshold at or above the time
 /// limit.
-fn busy_after(settings: &LiveSettings) -> Option<Duration> {
-    let threshold = duration(settings, Setting::BusyReplyThreshold);
-    (threshold < duration(settings, Setting::ScriptTimeLimit)).then_some(threshold)
+fn busy_threshold(settings: &LiveSettings) -> Option<Duration> {
+    let threshold = duration_setting(settings, Setting::BusyReplyThreshold);
+    (threshold < duration_setting(settings, Setting::ScriptTimeLimit)).then_some(threshold)
 }
 
 /// Reads a setting in milliseconds, where 0 means unlimited.
-pub(crate) fn duration(settings: &LiveSettings, setting: Setting) -> Duration {
+pub(crate) fn duration_setting(settings: &LiveSettings, setting: Setting) -> Duration {
     Duration::from_millis(match settings.get(setting) {
         0 => u32::MAX.into(),
         time_ms => time_ms.unsigned_abs(),
@@ -114,7 +114,7 @@ pub(crate) fn duration(settings: &LiveSettings, setting: Setting) -> Duration {
 impl SlowScripts {
     /// Returns the BUSY error for other commands, if a script has run for longer than `busy-reply-threshold`.
     pub fn busy_error(&self, settings: &LiveSettings, hub: &Hub) -> Option<Reply> {
-        let threshold = busy_after(settings)?;
+        let threshold = busy_threshold(settings)?;
         let runs = self.0.lock();
         let overdue = runs
             .iter()

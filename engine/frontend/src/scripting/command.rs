@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_lua::Library;
 use trilith_redis::archive::rdb::{DumpError, dump_libraries, read_libraries};
-use trilith_redis::command::{Reply, Session, pattern, subcommand};
+use trilith_redis::command::{Reply, SessionCommand, pattern, subcommand};
 use trilith_session::Hub;
 
 use crate::broadcast::Broadcast;
@@ -81,7 +81,7 @@ pub async fn execute_function<H: Host>(
         let changed = libraries.change(removal, &added, host).await;
         return match spec.name {
             "load" => changed.map(|()| Reply::text(added[0].name())),
-            "restore" => changed.map(|()| Reply::OK).map_err(unquoted),
+            "restore" => changed.map(|()| Reply::OK).map_err(strip_quotes),
             _ => changed.map(|()| Reply::OK),
         };
     }
@@ -143,7 +143,7 @@ async fn parse_change<'a, H: Host>(
 /// Lets the later scripts of a transaction use what a queued SCRIPT or FUNCTION command defines. The command itself runs
 /// after the commit, and reports any error then.
 pub async fn stage<H: Host>(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     staged: &mut Option<Arc<LoadedLibraries>>,
     scripts: &Scripts,
@@ -152,10 +152,10 @@ pub async fn stage<H: Host>(
     let Ok(spec) = subcommand(args) else {
         return;
     };
-    if let (Session::Script, "load", [_, _, body]) = (session, spec.name, args) {
+    if let (SessionCommand::Script, "load", [_, _, body]) = (session, spec.name, args) {
         // This only fills the cache, as an EVAL in the transaction would.
         let _reported_later = scripts.cache.load::<H>(body, CacheOrigin::Load).await;
-    } else if session == Session::Function
+    } else if session == SessionCommand::Function
         && let Ok(Some((removal, added))) = parse_change::<H>(spec.name, &args[2..]).await
     {
         let before = match staged {
@@ -168,8 +168,8 @@ pub async fn stage<H: Host>(
     }
 }
 
-/// Redis quotes a library's name in the errors of LOAD, and not in those of RESTORE.
-fn unquoted(error: Reply) -> Reply {
+/// Removes the quotes around a library's name in an error. Redis quotes it for FUNCTION LOAD, but not for RESTORE.
+fn strip_quotes(error: Reply) -> Reply {
     match error {
         Reply::Error(text) if text.starts_with("ERR Library") => {
             Reply::Error(text.replace('\'', "").into())

@@ -82,7 +82,7 @@ impl DeferredEffects {
 
     /// Performs the effects, if the script's reply shows that the run committed. `command` is the name of the client's
     /// command.
-    pub(super) fn release<H: Host>(
+    pub(super) fn perform<H: Host>(
         self,
         reply: &Reply,
         command: &[u8],

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use trilith_lua::StopReason;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Command, Flag, Interrupt, Parsed, Reply, ScriptContext, Session, Spec, command_reply,
+    Command, Flag, Interrupt, Parsed, Reply, ScriptContext, SessionCommand, Spec, command_reply,
     memory_usage, parse_database, subcommand,
 };
 use trilith_redis::slot::slot_of;
@@ -40,7 +40,7 @@ pub(super) struct ScriptHost<'a, 'b, 'c, H: Host> {
     /// The memory that the published messages use so far.
     pub(super) published_bytes: usize,
     /// As in Redis, a script without a shebang gets `OOM` only up to its first write, so that it does not stop halfway.
-    pub(super) rejects_growth: bool,
+    pub(super) enforces_oom: bool,
     /// The cause of a [`StopReason::Host`].
     pub(super) interrupt: Option<Interrupt>,
 }
@@ -53,7 +53,7 @@ impl<H: Host> trilith_lua::Host for ScriptHost<'_, '_, '_, H> {
         };
         let hub = &self.invocation.caller.shared.hub;
         if self.invocation.context.is_monitored && bytes_of(args) <= MAX_LOG_BYTES {
-            self.record(Effect::Monitor(hub.monitor_line(args, self.database, None)));
+            self.defer_log_entry(Effect::Monitor(hub.monitor_line(args, self.database, None)));
         }
         match spec.parse(args) {
             Ok(Parsed::Store(command)) if command.is_write() && self.invocation.is_read_only => {
@@ -76,7 +76,7 @@ impl<H: Host> trilith_lua::Host for ScriptHost<'_, '_, '_, H> {
     fn log(&mut self, level: u8, message: &[u8]) {
         if message.len() <= MAX_LOG_BYTES {
             let text = String::from_utf8_lossy(message).into_owned();
-            self.record(Effect::Log(level, text));
+            self.defer_log_entry(Effect::Log(level, text));
         }
     }
 }
@@ -92,7 +92,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         let flags = match args.get(1) {
             _ if !spec.accepts(args.len()) => return Err(WRONG_ARITY),
             _ if spec.name == "explain" => return Err(NOT_ALLOWED),
-            // Any other command without flags exists for its subcommands only.
+            // Any other command without flags is a container command, so use the flags of its subcommand.
             Some(name) if spec.flags.is_empty() => {
                 spec.subcommand(name).ok_or(UNKNOWN)?;
                 subcommand(args).map_err(|_| WRONG_ARITY)?.flags
@@ -103,7 +103,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
             return Err(NOT_ALLOWED);
         }
         if let Some(Rejection::Denied { reason, object, .. }) = self.denial(spec, args) {
-            self.record(Effect::Denial {
+            self.defer_log_entry(Effect::Denial {
                 reason: reason.into(),
                 object,
             });
@@ -122,10 +122,10 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         if self.invocation.is_read_only && writes() {
             return Err(READ_ONLY);
         }
-        if self.rejects_growth && flags.contains(&Flag::DenyOom) {
+        if self.enforces_oom && flags.contains(&Flag::DenyOom) {
             return Err(OOM);
         }
-        self.rejects_growth &= !flags.contains(&Flag::Write);
+        self.enforces_oom &= !flags.contains(&Flag::Write);
         Ok(spec)
     }
 
@@ -135,7 +135,7 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
         access.check_permissions(identity, spec, args)
     }
 
-    fn record(&mut self, effect: Effect) {
+    fn defer_log_entry(&mut self, effect: Effect) {
         // Logging and monitoring must not make a script fail.
         let _dropped = self.deferred.push(effect, MAX_LOG_BYTES);
     }
@@ -156,32 +156,34 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
     /// Executes a command about the connection or the server.
     fn run_session_command(
         &mut self,
-        session: Session,
+        session: SessionCommand,
         args: &[Bytes],
     ) -> Result<Reply, StopReason> {
         let caller = &self.invocation.caller;
         let channels = &caller.shared.hub.channels;
         Ok(match (session, &args[1..]) {
-            (Session::Ping, []) => Reply::Simple("PONG".into()),
-            (Session::Ping | Session::Echo, [message]) => Reply::Bulk(message.clone()),
-            (Session::Ping, _) => Reply::wrong_arity("ping"),
-            (Session::Time, _) => caller.shared.hub.time(),
-            (Session::Command, _) => command_reply(args),
-            (Session::PubSub, _) => pubsub::introspect(args, channels),
-            (Session::SwapDb, [first, second]) => {
+            (SessionCommand::Ping, []) => Reply::Simple("PONG".into()),
+            (SessionCommand::Ping | SessionCommand::Echo, [message]) => {
+                Reply::Bulk(message.clone())
+            }
+            (SessionCommand::Ping, _) => Reply::wrong_arity("ping"),
+            (SessionCommand::Time, _) => caller.shared.hub.time(),
+            (SessionCommand::Command, _) => command_reply(args),
+            (SessionCommand::PubSub, _) => pubsub::introspect(args, channels),
+            (SessionCommand::SwapDb, [first, second]) => {
                 match databases::swap_command(args, self.calls.mode()) {
                     Some(command) => self.run(command)?,
-                    None => databases::swap(first, second),
+                    None => databases::swap_reply(first, second),
                 }
             }
-            (Session::Select, [database]) => match parse_database(database) {
+            (SessionCommand::Select, [database]) => match parse_database(database) {
                 Ok(database) => {
                     self.database = database;
                     Reply::OK
                 }
                 Err(reply) => reply,
             },
-            (Session::Publish | Session::SPublish, _) => {
+            (SessionCommand::Publish | SessionCommand::SPublish, _) => {
                 let message = match PubSubMessage::parse(session, args) {
                     Ok(message) => message,
                     Err(reply) => return Ok(reply),
@@ -196,17 +198,17 @@ impl<H: Host> ScriptHost<'_, '_, '_, H> {
                     .push(Effect::Publish(message), self.memory_bytes)?;
                 Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
             }
-            (Session::Cluster, [name, key]) if name.eq_ignore_ascii_case(b"keyslot") => {
+            (SessionCommand::Cluster, [name, key]) if name.eq_ignore_ascii_case(b"keyslot") => {
                 Reply::Int(slot_of(key).into())
             }
-            (Session::Memory, [name, key, ..]) if name.eq_ignore_ascii_case(b"usage") => {
+            (SessionCommand::Memory, [name, key, ..]) if name.eq_ignore_ascii_case(b"usage") => {
                 memory::with_overhead(key, self.run(memory_usage(key.clone()))?)
             }
-            (Session::Info, sections) if self.calls.has_own_thread() => {
+            (SessionCommand::Info, sections) if self.calls.has_own_thread() => {
                 H::block_on(info::render(sections, &caller.shared, &caller.host))
                     .map_or(INFO_NOT_READY, Reply::Verbatim)
             }
-            (Session::Info, _) => return Err(self.stop(Interrupt::Slow)),
+            (SessionCommand::Info, _) => return Err(self.stop(Interrupt::Slow)),
             _ => NOT_ALLOWED,
         })
     }

@@ -25,7 +25,7 @@ use super::remote;
 use crate::eviction::OOM;
 use crate::live_settings::Setting;
 use crate::script_state::LoadedLibraries;
-use crate::script_state::running::{SlowScript, SlowScriptGuard, duration};
+use crate::script_state::running::{SlowScript, SlowScriptGuard, duration_setting};
 use crate::{Host, Shared, error_reply};
 
 /// The time and memory limits of a script on a thread that serves clients.
@@ -96,7 +96,7 @@ pub struct Invocation<H: Host> {
     deferred: Mutex<DeferredEffects>,
     /// Present on the node of a client that tracks keys, until the script has a reply.
     pending_reads: Mutex<Option<PendingReads>>,
-    slow: OnceLock<Arc<SlowScript>>,
+    slow_script: OnceLock<Arc<SlowScript>>,
 }
 
 impl<H: Host> Invocation<H> {
@@ -114,8 +114,8 @@ impl<H: Host> Invocation<H> {
         let context = Context {
             database: client.database(),
             identity: (prechecks.contains(Precheck::Access)).then(|| client.identity.clone()),
-            time_limit: duration(&shared.settings, Setting::ScriptTimeLimit),
-            memory_bytes: shared.settings.size(Setting::ScriptMemoryLimit),
+            time_limit: duration_setting(&shared.settings, Setting::ScriptTimeLimit),
+            memory_bytes: shared.settings.get_usize(Setting::ScriptMemoryLimit),
             is_monitored: prechecks.contains(Precheck::Monitor),
             is_full: host.is_full(),
             is_tracked: pending_reads.is_some(),
@@ -160,13 +160,13 @@ impl<H: Host> Invocation<H> {
             key_count,
             deferred: Mutex::default(),
             pending_reads: Mutex::default(),
-            slow: OnceLock::new(),
+            slow_script: OnceLock::new(),
         })
     }
 
     /// Registers the invocation as a slow script, until the guard is dropped.
     fn register(&self) -> SlowScriptGuard {
-        let run = self.slow.get_or_init(|| {
+        let run = self.slow_script.get_or_init(|| {
             Arc::new(SlowScript {
                 kind: self.code.kind(),
                 args: self.args(),
@@ -177,7 +177,7 @@ impl<H: Host> Invocation<H> {
         let shared = &self.caller.shared;
         let guard =
             SlowScriptGuard::new(run, &shared.scripts.running, &shared.settings, &shared.hub);
-        // In this order, either the run sees that the server is stopping, or the server finds the run and kills it.
+        // Check after registering, so that either the script sees the shutdown, or the server finds and kills the script.
         run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
         guard
     }
@@ -188,7 +188,7 @@ impl<H: Host> Invocation<H> {
         if self.context.is_tracked {
             self.track(deferred.reads.as_ref(), host);
         }
-        if let Some(backpressure) = deferred.release(reply, &self.args[0], &self.caller, host) {
+        if let Some(backpressure) = deferred.perform(reply, &self.args[0], &self.caller, host) {
             backpressure.await;
         }
     }
@@ -208,7 +208,7 @@ impl<H: Host> Invocation<H> {
         }
     }
 
-    fn run_within(
+    fn run_with_limits(
         &self,
         limits: &Limits<'_>,
         calls: &mut ScriptContext<'_, '_>,
@@ -222,7 +222,7 @@ impl<H: Host> Invocation<H> {
             deferred,
             memory_bytes: limits.memory_bytes,
             published_bytes: 0,
-            rejects_growth: self.context.is_full && self.code.flags().is_none(),
+            enforces_oom: self.context.is_full && self.code.flags().is_none(),
             interrupt: None,
         };
         let (keys, args) = self.args[LEADING_ARGS..].split_at(self.key_count);
@@ -283,16 +283,16 @@ impl<H: Host> Script for Invocation<H> {
                 memory_bytes: memory_bytes.min(MAX_INLINE_BYTES),
                 kill: None,
             };
-            return self.run_within(&limits, calls);
+            return self.run_with_limits(&limits, calls);
         }
         let guard = self.register();
-        let run = &guard.run;
+        let run = &guard.script;
         let mut limits = Limits::new(self.context.time_limit, memory_bytes);
         // Each cache miss restarts the script, so only a limit across all attempts guarantees that it ends.
         let elapsed = run.elapsed(&self.caller.shared.hub);
         limits.time = limits.time.saturating_sub(elapsed);
         limits.kill = Some(&run.is_killed);
-        self.run_within(&limits, calls)
+        self.run_with_limits(&limits, calls)
     }
 
     fn spawn(&self, task: Pin<Box<dyn Task>>) {

@@ -109,13 +109,20 @@ async fn try_import<H: Host>(
     let Some(code) = find(exported.source, &exported.args[1], shared, host).await? else {
         return Ok(None);
     };
-    let identity = |name: String| shared.hub.access.delegated(&name).ok_or(UNKNOWN_USER);
+    let identity = |name: String| {
+        shared
+            .hub
+            .access
+            .delegated_identity(&name)
+            .ok_or(UNKNOWN_USER)
+    };
     let context = Context {
         database: exported.database,
         identity: exported.user.map(identity).transpose()?,
         time_limit: exported.time_limit,
         // The script uses this node's memory, so this node's limit applies too.
-        memory_bytes: (exported.memory_bytes).min(shared.settings.size(Setting::ScriptMemoryLimit)),
+        memory_bytes: (exported.memory_bytes)
+            .min(shared.settings.get_usize(Setting::ScriptMemoryLimit)),
         is_monitored: exported.is_monitored,
         is_full: exported.is_full,
         is_tracked: postcard::from_bytes(rest).unwrap_or(false),

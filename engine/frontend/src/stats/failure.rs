@@ -9,9 +9,9 @@ use trilith_store::{Error, ErrorKind, Runtime, Storage};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StorageFailure {
     /// Whether the node has stopped and must be restarted; otherwise it recovers automatically.
-    pub stopped: bool,
+    pub is_stopped: bool,
     /// Whether the disk is full.
-    pub full: bool,
+    pub is_disk_full: bool,
     /// The error message.
     #[serde(rename = "what")]
     pub message: String,
@@ -26,11 +26,11 @@ impl StorageFailure {
         error.map(|error| StorageFailure::new(&error, stopped))
     }
 
-    /// Describes a store's error. `stopped` is whether the node has stopped because of it.
-    pub fn new(error: &Error, stopped: bool) -> Self {
+    /// Describes a store's error. `is_stopped` is whether the node has stopped because of it.
+    pub fn new(error: &Error, is_stopped: bool) -> Self {
         Self {
-            stopped,
-            full: error.kind() == ErrorKind::Full,
+            is_stopped,
+            is_disk_full: error.kind() == ErrorKind::Full,
             message: brief_message(error),
         }
     }
@@ -39,7 +39,7 @@ impl StorageFailure {
 /// Formats the error and its remedy.
 impl std::fmt::Display for StorageFailure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let remedy = match (self.stopped, self.full) {
+        let remedy = match (self.is_stopped, self.is_disk_full) {
             (true, _) => "check its disk, then restart it",
             (false, true) => "free some space, and writes resume automatically",
             (false, false) => "writes resume automatically once this is fixed",
@@ -50,11 +50,11 @@ impl std::fmt::Display for StorageFailure {
 
 /// Whether a failed or stalled disk may keep the node from applying other nodes' writes.
 pub fn may_miss_changes<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> bool {
-    StorageFailure::of_node(driver).is_some() || driver.stall().is_some()
+    StorageFailure::of_node(driver).is_some() || driver.stall_error().is_some()
 }
 
-/// Formats a storage error for a message that gives its own advice on a full disk. The write that failed is not named,
-/// because it does not help the reader.
+/// Formats a storage error briefly, for a caller that adds its own advice on a full disk. The failed operation is omitted,
+/// because it does not help the user.
 pub fn brief_message(error: &Error) -> String {
     match error.kind() {
         ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),

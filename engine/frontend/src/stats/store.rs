@@ -10,12 +10,12 @@ pub fn from_driver<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Stats {
     let driver_stats = driver.stats();
     let mut stats = from_store(&driver_stats.store);
     let commands = driver.store().commands();
-    (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted());
+    (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted_keys());
     (stats.data_bytes, stats.is_measuring) = (driver.data_bytes(), driver.is_measuring());
     stats.archive = driver.store().archiver().stats();
     stats.metrics.extend(archive::metrics(&stats.archive));
     if let Some(failure) = StorageFailure::of_node(driver) {
-        stats.disk_full = failure.full;
+        stats.disk_full = failure.is_disk_full;
         stats.read_only = Some(failure.to_string());
     }
     let corruption = driver.store().db().corruption();
@@ -44,7 +44,7 @@ pub(crate) fn from_store(stats: &StoreStats) -> Stats {
         expired: stats.expired,
         memory_bytes: (chunks * memory.chunk_bytes) as u64 + db.cache.bytes,
         disk_bytes: db.stored_bytes(),
-        disk_full: failure.as_ref().is_some_and(|failure| failure.full),
+        disk_full: failure.as_ref().is_some_and(|failure| failure.is_disk_full),
         read_only: failure.map(|failure| failure.to_string()),
         metrics: store_metrics(db),
         // The rest is filled in by `from_driver` and by the host.

@@ -281,7 +281,7 @@ fn is_in_set(mut set: &[u8], byte: u8) -> bool {
         let (is_match, rest) = match set {
             [] => return false,
             [b'%', letter, rest @ ..] => (is_in_escape_class(*letter, byte), rest),
-            // A range has consumed the first half of a `%%`, so Lua reads the closing bracket as escaped.
+            // A character range ended at the first `%` of a `%%`, so Lua reads the closing bracket as escaped.
             [b'%'] => return byte == b']',
             [low, b'-', high, rest @ ..] => ((*low..=*high).contains(&byte), rest),
             [member, rest @ ..] => (*member == byte, rest),

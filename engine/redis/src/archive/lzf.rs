@@ -47,13 +47,13 @@ impl Compressor {
         }
         self.reset_on_overflow(input.len());
         let begin = out.len();
-        let mut packer = Packer {
+        let mut packer = TokenEncoder {
             input,
             out,
             max_out_len: begin + input.len() - MIN_SAVED_BYTES,
             literals_start: 0,
         };
-        let fits = self.pack(&mut packer);
+        let fits = self.encode(&mut packer);
         self.base += input.len() as u32;
         if !fits {
             out.truncate(begin);
@@ -68,8 +68,8 @@ impl Compressor {
         }
     }
 
-    /// Compresses the packer's input. Returns whether the output fits within its size limit.
-    fn pack(&mut self, packer: &mut Packer<'_>) -> bool {
+    /// Compresses the encoder's input. Returns whether the output fits within its size limit.
+    fn encode(&mut self, packer: &mut TokenEncoder<'_>) -> bool {
         let input = packer.input;
         // Short inputs use only part of the table, to touch fewer cache lines.
         let bits = (usize::BITS - input.len().leading_zeros() + 1).clamp(8, MAX_TABLE_BITS);
@@ -141,7 +141,7 @@ fn match_len(input: &[u8], from: usize, at: usize) -> usize {
 }
 
 /// Encodes literal runs and back-references into a bounded output.
-struct Packer<'a> {
+struct TokenEncoder<'a> {
     input: &'a [u8],
     out: &'a mut Vec<u8>,
     max_out_len: usize,
@@ -149,7 +149,7 @@ struct Packer<'a> {
     literals_start: usize,
 }
 
-impl Packer<'_> {
+impl TokenEncoder<'_> {
     /// Emits the pending input up to `at` as literals. Returns whether they fit.
     fn emit_literals(&mut self, at: usize) -> bool {
         let literals = &self.input[self.literals_start..at];

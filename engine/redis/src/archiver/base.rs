@@ -7,8 +7,10 @@ use super::{Archiver, KeyWalk, RdbItems, RdbPart};
 use crate::Mode;
 use crate::archive::aof::names;
 use crate::archive::rdb::{EncodeOptions, KeyCounts, WriteSummary, Writer, library_items};
-use crate::archive::{Appender, FeedBatch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
-use trilith_store::db::{MIN_FREE_BYTES, Pin, Range, closing};
+use crate::archive::{
+    Appender, FeedBatch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, temp_file_for,
+};
+use trilith_store::db::{MIN_FREE_BYTES, Pin, Range, closing_error};
 use trilith_store::ranges::Counts;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage};
@@ -28,7 +30,7 @@ const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 struct TimeSlice {
     started_at: Duration,
     /// The applied position at the start of the slice.
-    applied: u64,
+    start_position: u64,
 }
 
 /// The store's state, pinned between two entries.
@@ -110,7 +112,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     ) -> Result<WriteSummary> {
         let result = self.try_write_rdb(kind, name, state).await;
         if result.is_err()
-            && let Err(error) = self.files.rdb.remove(vec![draft_of(name)]).await
+            && let Err(error) = self.files.rdb.remove(vec![temp_file_for(name)]).await
         {
             tracing::debug!(%error, "cannot remove temporary snapshot file");
         }
@@ -139,7 +141,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             aux.push((MODE_FIELD, Mode::Standalone.name().as_bytes()));
         }
         let libraries = self.libraries.lock().sources.clone();
-        // If the libraries are not loaded yet, they follow a base as commands.
+        // If the function libraries are not loaded yet, a base omits them, and they follow later as FUNCTION LOAD commands.
         if libraries.is_some() || is_base {
             aux.push((LIBRARIES_FIELD, b"1"));
         }
@@ -166,7 +168,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     fn begin_slice(&self) -> TimeSlice {
         TimeSlice {
             started_at: self.context.runtime().monotonic(),
-            applied: self.applied_position(),
+            start_position: self.applied_position(),
         }
     }
 
@@ -178,7 +180,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if elapsed < TIME_SLICE {
             return;
         }
-        if self.applied_position() != slice.applied {
+        if self.applied_position() != slice.start_position {
             // A slice that took much longer was descheduled, which already counts as a pause.
             let pause = elapsed.min(2 * TIME_SLICE) * PAUSE_FACTOR;
             runtime.sleep(pause).await;
@@ -200,7 +202,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             let positions = state.positions.iter();
             let positions = positions.map(|(&range, &index)| (range, index));
             feed.start(positions, state.time_ms);
-        } else if feed.is_ahead_of(&state.positions) || feed.has_held_ranges() {
+        } else if feed.is_ahead_of(&state.positions) || feed.has_pending_clears() {
             return Ok(None);
         } else {
             feed.rotate();
@@ -217,7 +219,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         loop {
             self.await_clears().await;
             let db = self.db.upgrade()?;
-            let this = self.weak_self.upgrade().ok_or_else(closing)?;
+            let this = self.weak_self.upgrade().ok_or_else(closing_error)?;
             let attempt = db.with_apply_lock(move |_| {
                 match this.feed.is_in_batch() || this.db.upgrade()?.is_replacing_any() {
                     true => Ok(None),

@@ -3,7 +3,7 @@
 //! FLUSHALL and FLUSHDB are one entry per range, and the entries do not list the keys that they remove. If the store is
 //! empty once all of them are applied, a single FLUSHALL is archived. Otherwise each key gets a DEL, read from a snapshot
 //! taken beforehand, and the entry's other commands follow. Writes to the same range wait for this, and all writes wait
-//! while the DELs form an open unit of the feed.
+//! while the DELs form an open atomic group in the feed.
 //!
 //! Standalone mode needs none of this, because one entry flushes the whole store: see [`flush_commands`].
 
@@ -59,20 +59,20 @@ pub(super) fn flush_commands(changes: &Changes) -> Vec<u8> {
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
-    /// Requests that all pending clears be resolved, and waits until they are.
+    /// Has the writer task archive the DELs of all pending clears, and waits until it has.
     pub(super) async fn await_clears(&self) {
         let is_resolved = || {
-            if !self.feed.has_held_ranges() {
+            if !self.feed.has_pending_clears() {
                 return Some(());
             }
-            self.must_resolve.store(true, SeqCst);
+            self.must_resolve_clears.store(true, SeqCst);
             self.wake();
             None
         };
         self.context.wait_until(is_resolved).await;
     }
 
-    /// Archives a DEL for each key of every pending clear, and releases its range in the feed.
+    /// Archives a DEL for each key of every pending clear, and unblocks its range in the feed.
     pub(super) async fn resolve_clears(
         &self,
         appender: &mut Appender<S>,
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                     self.context.runtime().breathe().await;
                 }
             }
-            self.feed.release(range, clear.index);
+            self.feed.end_clear(range, clear.index);
             self.context.notify();
         }
         Ok(())
@@ -117,7 +117,7 @@ pub(super) async fn put_deletes<S: Storage, R: Runtime>(
     while keys.len() < MAX_DELETES_PER_BATCH
         && let Some(record) = walk.next().await?
     {
-        keys.push((record.home.database, record.key.to_vec()));
+        keys.push((record.namespace.database, record.key.to_vec()));
     }
     for run in keys.chunk_by(|a, b| a.0 == b.0) {
         encode::in_database(out, run[0].0, |out| {

@@ -28,7 +28,7 @@ pub struct RdbItems<S: Storage, R: Runtime> {
     /// Keys that expire at or before this time are omitted.
     now_ms: u64,
     /// The number of expired keys that were omitted.
-    pub expired: u64,
+    pub expired_keys: u64,
     /// Whether any hash encoded so far has a field with a TTL.
     pub has_field_deadlines: bool,
     strings: StringEncoder,
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             db,
             walk,
             now_ms,
-            expired: 0,
+            expired_keys: 0,
             has_field_deadlines: false,
             strings: StringEncoder::new(options.compress),
             version: options.version,
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
         let string = ByteString::open(context, stored).map_err(Abort::into_error)?;
         let (mut value, mut remaining) = (Vec::with_capacity(string.size()), 0..string.size());
         while !remaining.is_empty() {
-            let mut chunks = self.db.lookups(self.walk.pin.seq());
+            let mut chunks = self.db.reader(self.walk.pin.seq());
             let page = chunks.run(|chunks| string.page(chunks, &mut remaining));
             value.extend_from_slice(&page.await?);
         }
@@ -110,13 +110,13 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             return Ok(false);
         };
         if (1..=self.now_ms).contains(&record.deadline_ms) {
-            self.expired += 1;
+            self.expired_keys += 1;
             return Ok(true);
         }
         part.keys += 1;
         let (out, strings) = (&mut part.bytes, &mut self.strings);
-        if self.database != record.home.database {
-            self.database = record.home.database;
+        if self.database != record.namespace.database {
+            self.database = record.namespace.database;
             put_select(out, self.database);
         }
         let (kind, is_large) = Type::decode(record.value_type)?;
@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             return Ok(true);
         }
         self.has_field_deadlines |= Type::has_field_deadlines(record.value_type);
-        let context = Context::in_namespace(record.home);
+        let context = Context::in_namespace(record.namespace);
         let stored = StoredValue {
             bytes: Bytes::copy_from_slice(record.value),
             is_large,
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
 
     async fn put_page(&mut self, out: &mut Vec<u8>) -> Result<()> {
         // A fresh lookup for each page, because it caches the chunks that it loads.
-        let mut chunks = self.db.lookups(self.walk.pin.seq());
+        let mut chunks = self.db.reader(self.walk.pin.seq());
         if let Some(dump) = &mut self.collection
             && !chunks
                 .run(|chunks| dump.put_page(chunks, &mut self.strings, out))

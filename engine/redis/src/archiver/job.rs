@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Archiver;
 use crate::archive::{JobConflict, JobStart, JobStats};
-use trilith_store::db::closing;
+use trilith_store::db::closing_error;
 use trilith_store::{Result, Runtime, Storage, Work};
 
 /// Bounds of the exponential backoff after which a failed job is retried automatically.
@@ -86,8 +86,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         jobs.running = Some((kind, self.context.runtime().monotonic()));
         jobs.stats_mut(kind).is_scheduled = false;
         drop(jobs);
-        // Nothing can be recovered until the first base exists. A new store's base is tiny, so it does not wait for an idle
-        // CPU.
+        // Nothing can be recovered until the first base exists. A new store's base is tiny, so it is not written at the low
+        // priority of other snapshots.
         let is_first = kind == JobKind::Rewrite && self.status.lock().base_bytes == 0;
         let work = match is_first && self.is_store_empty() {
             true => Work::Archive,
@@ -155,7 +155,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         match kind {
             JobKind::Save => {
                 if backoff.is_zero() {
-                    status.saved_age_at = (Duration::ZERO, now);
+                    status.save_age_sample = (Duration::ZERO, now);
                 }
                 status.save_not_before = now + backoff;
             }
@@ -181,7 +181,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 return None;
             }
             Some(match &jobs.save.error {
-                _ if jobs.save.is_scheduled => Err(closing()),
+                _ if jobs.save.is_scheduled => Err(closing_error()),
                 Some(error) => Err(error.clone()),
                 None => Ok(()),
             })

@@ -15,7 +15,7 @@ const MAX_SKIPS_BEFORE_SEEK: usize = 64;
 
 /// A client key and its record.
 pub struct KeyRecord<'a> {
-    pub home: Namespace,
+    pub namespace: Namespace,
     pub key: &'a [u8],
     pub value: &'a [u8],
     pub value_type: ValueType,
@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> KeyWalk<S, R> {
             let (database, key) = split_key(internal_key)?;
             let range = u16::from_be_bytes(*internal_key.first_chunk()?);
             Some(KeyRecord {
-                home: Namespace { range, database },
+                namespace: Namespace { range, database },
                 key,
                 value,
                 value_type: scan.value_type(),

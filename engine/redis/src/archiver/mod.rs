@@ -1,6 +1,6 @@
 //! The archiver of a node's store: appends applied writes to an AOF, and periodically writes RDB snapshots.
 //!
-//! The task that applies an entry adds its effects to a feed (`tap`). A writer task writes out the feed (`task`), and
+//! The task that applies an entry adds its effects to a feed (`apply_hook`). A writer task writes out the feed (`task`), and
 //! starts AOF rewrites and snapshots when they are due (`job`, `base`). Replies to clients never wait for it. Apply waits
 //! only while the backlog is too large, or while the keys of a cleared range are being enumerated (`clear`).
 //!
@@ -10,6 +10,7 @@
 //!
 //! Redis replicas get the same commands and snapshots (`replication`).
 
+mod apply_hook;
 mod base;
 mod clear;
 mod items;
@@ -22,7 +23,6 @@ mod replication;
 mod save;
 mod stall;
 mod stats;
-mod tap;
 mod task;
 mod value_commands;
 
@@ -38,7 +38,7 @@ use crate::command::CommandMachine;
 use crate::slot::RANGE_COUNT;
 use trilith_store::db::Context;
 use trilith_store::fifo_lock::FifoMutex;
-use trilith_store::ranges::{OpeningRanges, Progress, WeakRangeDb};
+use trilith_store::ranges::{LogProgress, OpeningRanges, WeakRangeDb};
 use trilith_store::signal::Signal;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, MaybeSend, Result, Runtime, Storage, Work};
@@ -65,11 +65,11 @@ pub struct Archiver<S: Storage, R: Runtime> {
     appender: FifoMutex<Option<Appender<S>>>,
     /// Cleared ranges whose keys have yet to be enumerated.
     clears: Mutex<clear::PendingClears<S, R>>,
-    /// Set to have the writer task resolve `clears` immediately.
-    must_resolve: AtomicBool,
-    pinned: Mutex<Vec<placeholders::PinnedPlaceholder<S, R>>>,
+    /// Set to have the writer task archive the DELs for `clears` immediately.
+    must_resolve_clears: AtomicBool,
+    placeholders: Mutex<Vec<placeholders::PinnedPlaceholder<S, R>>>,
     /// The feed position, in entries, up to which the AOF is synced.
-    synced: AtomicU64,
+    synced_entries: AtomicU64,
     /// The highest feed position that a task is waiting to have synced.
     sync_target: AtomicU64,
     /// Wakes the writer task.
@@ -95,9 +95,9 @@ struct Status {
     history_bytes: u64,
     written_bytes: u64,
     /// The wall-clock time at which the last snapshot completed.
-    saved_s: u64,
+    last_save_s: u64,
     /// The feed's change count at the last snapshot.
-    saved_changes: u64,
+    changes_at_save: u64,
     /// Whether the store had changes since the last snapshot when it was opened.
     was_dirty_at_open: bool,
     /// The earliest monotonic time for an automatic AOF rewrite.
@@ -109,9 +109,9 @@ struct Status {
     /// Whether a large store may defer automatic snapshots.
     may_defer: bool,
     /// The total bytes logged at the time of the last snapshot.
-    saved_logged_bytes: u64,
+    logged_bytes_at_save: u64,
     /// The age of the last snapshot, and the monotonic time at which that age was measured.
-    saved_age_at: (Duration, Duration),
+    save_age_sample: (Duration, Duration),
     /// The earliest monotonic time for an automatic snapshot. Delays the retry after a failure.
     save_not_before: Duration,
 }
@@ -122,20 +122,21 @@ impl Status {
     fn defers_save(&self, now: Duration, stored_bytes: u64, logged_bytes: u64) -> bool {
         const MIN_STORED_BYTES: u64 = 256 << 20;
         const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
-        let logged_since = logged_bytes.saturating_sub(self.saved_logged_bytes);
+        let logged_since = logged_bytes.saturating_sub(self.logged_bytes_at_save);
         let is_costly = stored_bytes > MIN_STORED_BYTES.max(logged_since);
-        self.may_defer && is_costly && self.saved_age(now) < MAX_AGE
+        self.may_defer && is_costly && self.last_save_age(now) < MAX_AGE
     }
 
-    fn saved_age(&self, now: Duration) -> Duration {
-        self.saved_age_at.0 + now.saturating_sub(self.saved_age_at.1)
+    fn last_save_age(&self, now: Duration) -> Duration {
+        self.save_age_sample.0 + now.saturating_sub(self.save_age_sample.1)
     }
 
     /// Whether any save point has been reached, with its interval multiplied by `factor`.
     fn is_save_due(&self, now: Duration, changes: u64, factor: f64) -> bool {
-        let age = self.saved_age(now);
-        let is_reached =
-            |point: &SavePoint| age >= point.after.mul_f64(factor) && changes >= point.changes;
+        let age = self.last_save_age(now);
+        let is_reached = |point: &SavePoint| {
+            age >= point.min_interval.mul_f64(factor) && changes >= point.changes
+        };
         now >= self.save_not_before && self.save_points.iter().any(is_reached)
     }
 }
@@ -173,9 +174,9 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             stream: replication::Stream::new(),
             appender: FifoMutex::default(),
             clears: Mutex::default(),
-            pinned: Mutex::default(),
-            must_resolve: AtomicBool::new(false),
-            synced: AtomicU64::new(0),
+            placeholders: Mutex::default(),
+            must_resolve_clears: AtomicBool::new(false),
+            synced_entries: AtomicU64::new(0),
             sync_target: AtomicU64::new(0),
             wakeup: Signal::default(),
             max_backlog_bytes: (memory_bytes / BACKLOG_MEMORY_DIVISOR).min(MAX_BACKLOG_BYTES),
@@ -210,7 +211,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// Returns the progress of each archived range.
-    fn progress(&self) -> Result<SortedMap<u32, Progress>> {
+    fn progress(&self) -> Result<SortedMap<u32, LogProgress>> {
         let all = self.db.upgrade()?.progress().into_iter();
         Ok(all.filter(|(range, _)| is_archived(*range)).collect())
     }
@@ -237,7 +238,7 @@ mod tests {
         ] {
             let status = Status {
                 may_defer,
-                saved_logged_bytes: 50 * GIB,
+                logged_bytes_at_save: 50 * GIB,
                 ..Status::default()
             };
             let result =

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::Archiver;
 use super::job::JobKind;
-use crate::archive::{AofState, Appender, RDB_FILE, draft_of};
-use trilith_store::ranges::Progress;
+use crate::archive::{AofState, Appender, RDB_FILE, temp_file_for};
+use trilith_store::ranges::LogProgress;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Contents;
 use trilith_store::{Object, Runtime, Storage, Work};
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let (appender, found) = match Appender::open(self.files.aof.clone(), objects).await {
             Ok(opened) => opened,
             Err(error) => {
-                *self.files.unopened.lock() = Some(objects.to_vec());
+                *self.files.startup_objects.lock() = Some(objects.to_vec());
                 self.status.lock().aof_error = Some(error);
                 return None;
             }
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// Opens the AOF. Returns whether it has to be rewritten.
-    async fn open_aof(&self, contents: &Contents, progress: &SortedMap<u32, Progress>) -> bool {
+    async fn open_aof(&self, contents: &Contents, progress: &SortedMap<u32, LogProgress>) -> bool {
         let Some((appender, found)) = self.open_appender(&contents.objects).await else {
             return false;
         };
@@ -97,9 +97,9 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         is_incomplete || found.has_gap
     }
 
-    async fn open_snapshot(&self, contents: &Contents, progress: &SortedMap<u32, Progress>) {
+    async fn open_snapshot(&self, contents: &Contents, progress: &SortedMap<u32, LogProgress>) {
         let exists = |object: &Object| contents.objects.iter().any(|(other, _)| other == object);
-        let draft = draft_of(RDB_FILE);
+        let draft = temp_file_for(RDB_FILE);
         if exists(&draft)
             && let Err(error) = self.files.rdb.remove(vec![draft]).await
         {
@@ -116,22 +116,22 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 Err(error) => tracing::warn!(%error, "cannot read RDB snapshot"),
             }
         }
-        let pair = |(range, progress): (&u32, &Progress)| format!("{range}={}", progress.logged);
+        let pair = |(range, progress): (&u32, &LogProgress)| format!("{range}={}", progress.logged);
         let logged = Vec::from_iter(progress.iter().map(pair)).join(",");
         let mut status = self.status.lock();
-        status.saved_s = saved.as_ref().map_or(now_s, |saved| saved.time_s);
+        status.last_save_s = saved.as_ref().map_or(now_s, |saved| saved.time_s);
         status.was_dirty_at_open = match &saved {
             Some(saved) => saved.positions != logged.as_bytes(),
             None => progress.values().any(|progress| progress.logged > 0),
         };
-        let age = Duration::from_secs(now_s.saturating_sub(status.saved_s));
-        status.saved_age_at = (age, self.context.runtime().monotonic());
+        let age = Duration::from_secs(now_s.saturating_sub(status.last_save_s));
+        status.save_age_sample = (age, self.context.runtime().monotonic());
     }
 }
 
 /// Counts the entries that the AOF has beyond the end of the WAL. The WAL alone cannot reveal that it lost its tail.
-fn missing_from_log(archived: &SortedMap<u32, u64>, progress: &SortedMap<u32, Progress>) -> u64 {
-    let missing = |(range, progress): (&u32, &Progress)| {
+fn missing_from_log(archived: &SortedMap<u32, u64>, progress: &SortedMap<u32, LogProgress>) -> u64 {
+    let missing = |(range, progress): (&u32, &LogProgress)| {
         (archived.get(range)).map_or(0, |index| index.saturating_sub(progress.logged))
     };
     progress.iter().map(missing).fold(0, u64::saturating_add)
@@ -140,7 +140,7 @@ fn missing_from_log(archived: &SortedMap<u32, u64>, progress: &SortedMap<u32, Pr
 /// Returns the index after which each range's entries are appended, and whether the AOF is behind or ahead of the store.
 fn resume_positions(
     archived: &SortedMap<u32, u64>,
-    progress: &SortedMap<u32, Progress>,
+    progress: &SortedMap<u32, LogProgress>,
 ) -> (SortedMap<u32, u64>, bool) {
     let is_removed = |(range, index): (&u32, &u64)| *index > 0 && !progress.contains_key(range);
     let mut is_incomplete = archived.iter().any(is_removed);
@@ -161,7 +161,7 @@ mod tests {
 
     fn resume(archived: &[(u32, u64)], progress: &[(u32, u64, u64)]) -> (Vec<(u32, u64)>, bool) {
         let progress = progress.iter().map(|&(range, flushed, logged)| {
-            let progress = Progress {
+            let progress = LogProgress {
                 flushed,
                 applied: Default::default(),
                 logged,

@@ -24,13 +24,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Pins the current state for each placeholder in the next entry's journal.
     pub(super) fn pin_placeholders(&self, journal: &[u8]) {
         if let Ok(db) = self.db.upgrade() {
-            let (pin, entries_before) = (db.pin(), self.feed.entries());
+            let (pin, entries_before) = (db.pin(), self.feed.entry_count());
             let all = Placeholder::find_all(journal).map(|(_, placeholder)| PinnedPlaceholder {
                 placeholder,
                 pin: pin.clone(),
                 entries_before,
             });
-            self.pinned.lock().extend(all);
+            self.placeholders.lock().extend(all);
         }
     }
 
@@ -40,7 +40,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         appender: &mut Appender<S>,
         batch: &mut FeedBatch,
     ) -> Result<()> {
-        if self.pinned.lock().is_empty() {
+        if self.placeholders.lock().is_empty() {
             return Ok(());
         }
         let mut part = FeedBatch {
@@ -56,8 +56,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         batch.bytes.splice(..copied, part.bytes);
         let is_unwritten =
-            |pinned: &PinnedPlaceholder<S, R>| pinned.entries_before >= batch.entries;
-        self.pinned.lock().retain(is_unwritten);
+            |pinned: &PinnedPlaceholder<S, R>| pinned.entries_before >= batch.entry_count;
+        self.placeholders.lock().retain(is_unwritten);
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         part: &mut FeedBatch,
     ) -> Result<()> {
         let pin = self
-            .pinned
+            .placeholders
             .lock()
             .iter()
             .find(|pinned| pinned.placeholder == placeholder)

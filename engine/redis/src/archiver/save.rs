@@ -21,15 +21,15 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.check_free_space().await?;
         let pinning = self.between_batches(|this| {
             this.feed.mark_positions();
-            Ok(Some((this.pin_state()?, this.feed.changes())))
+            Ok(Some((this.pin_state()?, this.feed.change_count())))
         });
         let (state, changes) = pinning.await?;
         let logged_bytes = self.db.upgrade()?.logged_bytes();
         self.write_rdb(JobKind::Save, RDB_FILE, &state).await?;
         let mut status = self.status.lock();
-        status.saved_s = self.context.runtime().wall_ms() / 1000;
-        status.saved_changes = changes;
-        status.saved_logged_bytes = logged_bytes;
+        status.last_save_s = self.context.runtime().wall_ms() / 1000;
+        status.changes_at_save = changes;
+        status.logged_bytes_at_save = logged_bytes;
         status.was_dirty_at_open = false;
         Ok(())
     }

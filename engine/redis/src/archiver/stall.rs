@@ -17,7 +17,7 @@ pub(super) struct Files<S> {
     /// Snapshots and bases.
     pub rdb: TimedStorage<S>,
     /// The objects listed at startup, kept while a stall prevents opening the AOF.
-    pub unopened: Mutex<Option<Vec<(Object, u64)>>>,
+    pub startup_objects: Mutex<Option<Vec<(Object, u64)>>>,
 }
 
 impl<S: Storage> Files<S> {
@@ -28,7 +28,7 @@ impl<S: Storage> Files<S> {
         Self {
             aof: timed(),
             rdb: timed(),
-            unopened: Mutex::default(),
+            startup_objects: Mutex::default(),
         }
     }
 
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             return;
         }
         let mut appender = self.appender.lock().await;
-        let unopened = self.files.unopened.lock().take();
+        let unopened = self.files.startup_objects.lock().take();
         if let Some(objects) = unopened
             && let Some((opened, found)) = self.open_appender(&objects).await
         {

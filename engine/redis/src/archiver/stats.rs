@@ -14,7 +14,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             let stats = |kind| jobs.stats(kind, now);
             (stats(JobKind::Rewrite), stats(JobKind::Save))
         };
-        let changes = self.changes_since_saved();
+        let changes = self.changes_since_save();
         // With the archive disabled, no task would detect the end of a stalled SAVE.
         self.files.rdb.try_resume();
         let is_stalled = self.files.is_stalled();
@@ -35,7 +35,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             },
             rdb: RdbStats {
                 changes,
-                last_s: status.saved_s,
+                last_s: status.last_save_s,
                 saves,
             },
         }

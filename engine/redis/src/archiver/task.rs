@@ -38,7 +38,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         self.feed.stop();
         self.clears.lock().clear();
-        self.pinned.lock().clear();
+        self.placeholders.lock().clear();
         self.context.notify();
     }
 
@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     fn has_work(&self) -> bool {
         let is_urgent = self.is_urgent(self.feed.pending_bytes());
-        let is_requested = self.must_resolve.load(SeqCst) || self.is_sync_requested();
+        let is_requested = self.must_resolve_clears.load(SeqCst) || self.is_sync_requested();
         self.context.is_stopping() || is_urgent || (is_requested && self.feed.is_enabled())
     }
 
@@ -74,16 +74,16 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.files.aof.check()?;
         let is_sync_requested = self.is_sync_requested();
         self.drain_feed(appender, batch).await?;
-        let must_resolve = self.must_resolve.swap(false, SeqCst);
+        let must_resolve = self.must_resolve_clears.swap(false, SeqCst);
         let must_sync = is_sync_requested || is_stopping;
-        if self.feed.has_held_ranges() && (is_due || must_sync || must_resolve) {
+        if self.feed.has_pending_clears() && (is_due || must_sync || must_resolve) {
             self.resolve_clears(appender, batch).await?;
             self.drain_feed(appender, batch).await?;
         }
         let fsync = self.options.fsync;
         if must_sync || fsync == Fsync::Always || (is_due && fsync == Fsync::EverySecond) {
             appender.sync().await?;
-            self.mark_synced(batch.entries);
+            self.mark_synced(batch.entry_count);
         }
         Ok(())
     }
@@ -120,7 +120,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         let gap_s = self.feed.stop();
         self.clears.lock().clear();
-        self.pinned.lock().clear();
+        self.placeholders.lock().clear();
         {
             let mut status = self.status.lock();
             status.aof_error = Some(error);
@@ -174,10 +174,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             return false;
         };
         let (now, stored_bytes) = (self.context.runtime().monotonic(), db.stored_bytes());
-        let changes = self.changes_since_saved();
+        let changes = self.changes_since_save();
         let status = self.status.lock();
         // Jitter makes a snapshot up to a quarter earlier than configured, and never later.
-        let factor = self.context.jitter(status.saved_s);
+        let factor = self.context.jitter(status.last_save_s);
         status.is_save_due(now, changes, factor)
             && !status.defers_save(now, stored_bytes, db.logged_bytes())
     }

@@ -9,7 +9,7 @@ use trilith_store::{Result, Runtime, Storage};
 use crate::archive::StringCommands;
 use crate::archive::aof::encode;
 use crate::archive::rdb::Piece;
-use crate::archive::rdb::stream::{Id, StandIns};
+use crate::archive::rdb::stream::{DummyEntries, Id};
 use crate::collection::{Chunks, Collection, Context, Page, ReadPages, Stream, Type, pages};
 use crate::command::{CommandMachine, Placeholder};
 
@@ -20,8 +20,8 @@ pub(super) struct ValueCommands<S: Storage, R: Runtime> {
     key: Bytes,
     pin: Pin<S, R>,
     /// The pass that finds a stream's deleted pending entries, and the IDs found so far. It runs before the first page.
-    deleted: Option<(ReadIds, Vec<Id>)>,
-    stand_ins: StandIns,
+    deleted_pending: Option<(ReadIds, Vec<Id>)>,
+    dummies: DummyEntries,
     /// `None` after the last page.
     next_page: Option<Box<dyn ReadPages>>,
     string: StringCommands,
@@ -31,17 +31,17 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
     pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
         let (kind, record) = (placeholder.kind, &placeholder.record);
         let context = Context::in_namespace(placeholder.namespace);
-        let mut deleted = None;
+        let mut deleted_pending = None;
         if kind == Type::Stream {
             let stream =
                 Stream::open(context.clone(), record.clone()).map_err(Abort::into_error)?;
-            deleted = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
+            deleted_pending = Some((Box::new(stream.deleted_pending()) as ReadIds, Vec::new()));
         }
         Ok(Self {
             key: placeholder.key.clone(),
             pin,
-            deleted,
-            stand_ins: StandIns::default(),
+            deleted_pending,
+            dummies: DummyEntries::default(),
             next_page: Some(pages(kind, context, record.clone()).map_err(Abort::into_error)?),
             string: StringCommands::default(),
         })
@@ -53,17 +53,17 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
         db: &RangeDb<S, R, CommandMachine>,
         out: &mut Vec<u8>,
     ) -> Result<bool> {
-        let mut chunks = db.lookups(self.pin.seq());
-        if let Some((read, ids)) = &mut self.deleted {
+        let mut chunks = db.reader(self.pin.seq());
+        if let Some((read, ids)) = &mut self.deleted_pending {
             if let Some(more) = chunks.run(|chunks| read(chunks)).await? {
                 ids.extend(more);
                 db.context().runtime().let_others_go().await;
                 return Ok(true);
             }
-            self.stand_ins = StandIns::new(std::mem::take(ids));
-            self.deleted = None;
+            self.dummies = DummyEntries::new(std::mem::take(ids));
+            self.deleted_pending = None;
         }
-        let commands = match (self.stand_ins.pop(), &mut self.next_page) {
+        let commands = match (self.dummies.pop(), &mut self.next_page) {
             (Some(piece), _) => piece.commands(&self.key),
             (None, Some(read)) => {
                 let page = chunks.run(|chunks| read(chunks)).await?;
@@ -81,13 +81,13 @@ impl<S: Storage, R: Runtime> ValueCommands<S, R> {
         match page {
             Some(Page::Bytes(part)) => self.string.commands(&self.key, Some(&part)),
             Some(Page::Elements(Piece::Stream(piece))) => {
-                self.stand_ins.push(piece);
+                self.dummies.push(piece);
                 Vec::new()
             }
             Some(Page::Elements(piece)) => piece.commands(&self.key),
             None => {
                 self.next_page = None;
-                self.stand_ins.finish();
+                self.dummies.finish();
                 self.string.commands(&self.key, None)
             }
         }

@@ -32,9 +32,9 @@ pub(super) struct Buffer {
     context: Context,
     /// `None` until the collection has been saved in the large layout.
     id: Option<u64>,
-    changes: u64,
+    change_count: u64,
     /// The first chunk in the chain of detached subtrees; 0 for none.
-    pub(super) detached: u64,
+    pub(super) detached_head: u64,
     /// Whether the handle is only pruning, which does not count as a change to the value.
     pub(super) is_pruning: bool,
     next_chunk: u64,
@@ -63,8 +63,8 @@ impl Buffer {
             Self {
                 context,
                 id: None,
-                changes: 0,
-                detached: 0,
+                change_count: 0,
+                detached_head: 0,
                 is_pruning: false,
                 next_chunk: 1,
                 first_new_chunk: 1,
@@ -86,10 +86,10 @@ impl Buffer {
         let mut decoder = Decoder::new(header);
         let mut buffer = Self::new(context);
         buffer.id = Some(decoder.u64().ok_or(Corrupt)?);
-        buffer.changes = read_count(&mut decoder)?;
+        buffer.change_count = read_count(&mut decoder)?;
         buffer.next_chunk = read_count(&mut decoder)?;
         if buffer.next_chunk == 0 {
-            buffer.detached = read_count(&mut decoder)?;
+            buffer.detached_head = read_count(&mut decoder)?;
             buffer.next_chunk = read_count(&mut decoder)?;
         }
         buffer.first_new_chunk = buffer.next_chunk;
@@ -110,8 +110,8 @@ impl Buffer {
         self.context.is_legacy
     }
 
-    pub(super) fn has_stand_ins(&self) -> bool {
-        self.context.has_stand_ins
+    pub(super) fn has_dummy_entries(&self) -> bool {
+        self.context.has_dummy_entries
     }
 
     pub(super) fn seed(&self) -> u64 {
@@ -123,7 +123,7 @@ impl Buffer {
         self.chunk_bytes
     }
 
-    pub(super) fn changed_chunks(&self) -> usize {
+    pub(super) fn changed_chunk_count(&self) -> usize {
         self.changed.len()
     }
 
@@ -288,14 +288,14 @@ impl Buffer {
     /// Drops the collection's id, leaving all its chunks to the background sweep.
     pub(super) fn abandon_chunks(&mut self) {
         self.id = None;
-        self.detached = 0;
+        self.detached_head = 0;
         self.chunk_bytes = 0;
         self.changed = ChangedChunks::default();
         self.changed_bytes = 0;
     }
 
-    /// Whether a command may rebuild the collection from its remaining elements. `estimated_bytes`, derived from the mean
-    /// element size, is not sufficient, because the remaining elements may be the few long ones.
+    /// Whether the remaining elements are small enough for a command to rebuild the collection from them. `estimated_bytes`,
+    /// derived from the mean element size, is not sufficient, because the remaining elements may be the few long ones.
     pub(super) fn may_rebuild(
         &self,
         estimated_bytes: u64,
@@ -311,7 +311,7 @@ impl Buffer {
         self.changed.take_sorted()
     }
 
-    /// Saves a packed collection. An empty run removes the key.
+    /// Saves a packed collection. If `run` has no entries, the key is removed.
     pub(super) fn save_packed(mut self: Box<Self>, run: Run) -> SavedChanges {
         SavedChanges {
             record: (!run.is_empty()).then(|| StoredValue {
@@ -333,10 +333,10 @@ impl Buffer {
         let id = self.id.map_or_else(new_id, Ok)?;
         let mut header = Vec::with_capacity(self.header_bytes + 160);
         header.extend_from_slice(&id.to_le_bytes());
-        put_varint(&mut header, self.changes + u64::from(!self.is_pruning));
-        if self.detached != 0 || self.is_pruning {
+        put_varint(&mut header, self.change_count + u64::from(!self.is_pruning));
+        if self.detached_head != 0 || self.is_pruning {
             header.push(0);
-            put_varint(&mut header, self.detached);
+            put_varint(&mut header, self.detached_head);
         }
         for number in [self.next_chunk, self.chunk_bytes] {
             put_varint(&mut header, number);

@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 
 use super::buffer::Buffer;
-use super::overflow::{Contents, NewPart};
+use super::overflow::{EntryCollector, NewPart};
 use super::paging::relative_range;
 use super::run::{Pair, Part, Run, Visitor};
 use super::tree::{Tree, new_key, search};
@@ -146,8 +146,8 @@ impl Deque {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Contents, Abort> {
-        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
+    ) -> Result<EntryCollector, Abort> {
+        let mut contents = EntryCollector::for_ranks(chunks, &ranks, self.len())?;
         self.visit(chunks, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;
@@ -260,7 +260,7 @@ impl Deque {
     }
 }
 
-/// Removes the entry at one end of a run stored in the key's record, and returns its value.
+/// Removes the entry at one end of a [`Run`] stored in the key's record, and returns its value.
 pub(super) fn pop(
     chunks: &dyn Chunks,
     buffer: &mut Buffer,
@@ -282,7 +282,7 @@ pub(super) fn pop(
     Ok(value)
 }
 
-/// Replaces the entries at `indexes` of a run stored in the key's record.
+/// Replaces the entries at `indexes` of a [`Run`] stored in the key's record.
 pub(super) fn splice(
     buffer: &mut Buffer,
     run: &mut Run,

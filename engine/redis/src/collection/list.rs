@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::buffer::Buffer;
 use super::deque::{Deque, pop, splice};
-use super::overflow::{Contents, ELEMENT_OVERHEAD_BYTES};
+use super::overflow::{ELEMENT_OVERHEAD_BYTES, EntryCollector};
 use super::paging::{relative_range, split_off};
 use super::run::{Part, Run, Visitor, keys_equal};
 use super::{
@@ -105,13 +105,13 @@ impl List {
         self.buffer.estimate_bytes(self, len, contents)
     }
 
-    fn contents(&self, chunks: &dyn Chunks, indexes: Range<u64>) -> Result<Contents, Abort> {
-        let mut contents = Contents::for_ranks(chunks, &indexes, self.len())?;
+    fn contents(&self, chunks: &dyn Chunks, indexes: Range<u64>) -> Result<EntryCollector, Abort> {
+        let mut contents = EntryCollector::for_ranks(chunks, &indexes, self.len())?;
         self.visit(chunks, indexes, &mut |run, entry| contents.push(run, entry))?;
         Ok(contents)
     }
 
-    fn elements(&self, chunks: &dyn Chunks, contents: Contents) -> Result<Vec<Bytes>, Abort> {
+    fn elements(&self, chunks: &dyn Chunks, contents: EntryCollector) -> Result<Vec<Bytes>, Abort> {
         let pairs = contents.finish(chunks, &self.buffer)?;
         Ok(pairs.into_iter().map(|(_, element)| element).collect())
     }

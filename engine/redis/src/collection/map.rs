@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::buffer::{Buffer, at_most_one};
-use super::overflow::Contents;
+use super::overflow::EntryCollector;
 use super::run::{Entry, Run, keys_equal};
 use super::table::Table;
 use super::{
@@ -174,7 +174,7 @@ impl Map {
     pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Pairs, Abort> {
         match &self.layout {
             Layout::Packed(run) => {
-                let mut contents = Contents::for_len(chunks, 0)?;
+                let mut contents = EntryCollector::for_len(chunks, 0)?;
                 contents.push_all(chunks, run)?;
                 contents.finish(chunks, &self.buffer)
             }
@@ -235,7 +235,7 @@ impl Map {
         if count != 1 || run.is_empty() {
             return sampling.sample(chunks, self.all(chunks)?, random, count);
         }
-        let mut contents = Contents::for_len(chunks, 1)?;
+        let mut contents = EntryCollector::for_len(chunks, 1)?;
         contents.push(run, run.entry(random.index(run.len()))?)?;
         contents.finish(chunks, &self.buffer)
     }

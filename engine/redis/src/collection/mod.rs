@@ -16,20 +16,20 @@
 //! | `table` | linear hashing: large hashes and sets, and a sorted set's index by member |
 //! | `tree` | a B+ tree with a count per child |
 //! | `deque` | a tree whose ends are stored in the header: large lists, and a stream's entries |
-//! | `pages`, `draft`, `map_draft` | reading and building a value that does not fit in memory |
+//! | `pages`, `builder`, `map_builder` | reading and building a value that does not fit in memory |
 
 mod buffer;
+mod builder;
 mod changed;
 mod copy;
 mod deque;
-mod draft;
 mod dump;
 mod dump_string;
 mod hash;
 mod journal;
 mod list;
 mod map;
-mod map_draft;
+mod map_builder;
 mod overflow;
 mod pages;
 mod paging;
@@ -50,17 +50,17 @@ mod types;
 use bytes::Bytes;
 
 pub(crate) use buffer::parse_detached;
+pub(crate) use builder::AppendPage;
+pub use builder::ValueBuilder;
 pub use copy::copy;
-pub(crate) use draft::AppendPage;
-pub use draft::Draft;
 pub(crate) use dump::{Dump, dump_fields};
 pub use hash::{FieldSearch, Hash, LiveFields, PersistentFields, first_field_deadline};
 pub use list::List;
-pub use map_draft::{MapDraft, Merge};
+pub use map_builder::{MapBuilder, Merge};
 pub use pages::{Page, ReadPages, pages};
 pub use paging::Pager;
 pub(crate) use paging::{PagedChunks, split_off};
-use paging::{Transient, page_len, take_page};
+use paging::{TransientChunks, page_len, take_page};
 pub(crate) use records::prefetch_chunks;
 pub use sampling::Sampling;
 pub(crate) use score::Score;
@@ -224,8 +224,8 @@ pub struct Context {
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
     pub has_journal: bool,
-    /// Whether a stream is copied with [stand-in entries](crate::archive::rdb::stream::StandIns), as from semantics 5 on.
-    pub has_stand_ins: bool,
+    /// Whether a stream is copied with [dummy entries](crate::archive::rdb::stream::DummyEntries), as from semantics 5 on.
+    pub has_dummy_entries: bool,
     /// Whether writes use the layouts from before semantics 4.
     pub is_legacy: bool,
 }
@@ -302,7 +302,7 @@ pub struct SavedChanges {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ElementExpiry {
     /// The number of elements that are hidden because they have expired.
-    pub expired: u64,
+    pub expired_len: u64,
     /// The earliest deadline, even if it has passed; 0 for none.
     pub first_ms: u64,
     /// The earliest deadline that has not passed.
@@ -313,7 +313,7 @@ impl ElementExpiry {
     /// Whether any elements have expired and are hidden.
     #[inline]
     pub fn has_expired(self) -> bool {
-        self.expired > 0
+        self.expired_len > 0
     }
 }
 

@@ -109,7 +109,7 @@ impl Buffer {
         &self,
         collection: &impl Collection,
         count: u64,
-        contents: impl FnOnce() -> Result<Contents, Abort>,
+        contents: impl FnOnce() -> Result<EntryCollector, Abort>,
     ) -> Result<u64, Abort> {
         let estimate = collection.bytes() / collection.len().max(1) * count;
         let increment = self.limits().increment_bytes();
@@ -139,7 +139,7 @@ impl Buffer {
 }
 
 /// Collects the keys and values of entries. Overflow chunks are read at the end, so that one cache miss loads them all.
-pub(super) struct Contents {
+pub(super) struct EntryCollector {
     pairs: Pairs,
     pending: Vec<PendingRead>,
 }
@@ -152,7 +152,7 @@ struct PendingRead {
     len: usize,
 }
 
-impl Contents {
+impl EntryCollector {
     /// Creates an empty collector, and charges the quota for the `len` entries that will be [pushed](Self::push).
     #[inline]
     pub(super) fn for_len(chunks: &dyn Chunks, len: u64) -> Result<Self, Abort> {
@@ -248,7 +248,7 @@ impl Contents {
     }
 
     /// Copies the inline keys and values and charges them to the quota, so that they do not keep their chunks in memory.
-    pub(super) fn copied(mut self, chunks: &dyn Chunks) -> Result<Self, Abort> {
+    pub(super) fn copy_inline(mut self, chunks: &dyn Chunks) -> Result<Self, Abort> {
         for (key, value) in &mut self.pairs {
             chunks.charge((key.len() + value.len()) as u64)?;
             (*key, *value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));

@@ -44,7 +44,7 @@ impl Page {
     }
 
     /// The approximate memory needed to add this page to a value.
-    pub fn cost(&self) -> u64 {
+    pub fn memory_cost(&self) -> u64 {
         let size = |bytes: &Bytes| ITEM_OVERHEAD_BYTES + bytes.len();
         let bytes: usize = match self {
             Self::Bytes(bytes) => bytes.len(),

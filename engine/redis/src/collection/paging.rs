@@ -92,9 +92,9 @@ impl Chunks for PagedChunks<'_> {
 }
 
 /// A [`Chunks`] wrapper that charges nothing to the quota, for a reader that bounds its own memory and copies its results.
-pub(super) struct Transient<'a>(pub &'a dyn Chunks);
+pub(super) struct TransientChunks<'a>(pub &'a dyn Chunks);
 
-impl Chunks for Transient<'_> {
+impl Chunks for TransientChunks<'_> {
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.0.find_transient(key)
     }

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::{ChunkKey, Chunks};
 use trilith_store::abort::Abort;
-use trilith_store::ranges::{Lookups, Machine, Records};
+use trilith_store::ranges::{Machine, RecordReader, Records};
 use trilith_store::{Error, Runtime, Storage};
 
-impl<S: Storage, R: Runtime, M: Machine> Chunks for Lookups<'_, S, R, M> {
+impl<S: Storage, R: Runtime, M: Machine> Chunks for RecordReader<'_, S, R, M> {
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         Ok(self.get(&key.internal_key())?.map(|(bytes, _)| bytes))
     }

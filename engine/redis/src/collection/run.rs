@@ -253,8 +253,8 @@ impl Run {
     #[inline(always)]
     pub(super) fn skip_below(&self, first: usize, key: &[u8]) -> Result<(Span, Span), Corrupt> {
         let bound = prefix(key);
-        // Separators are short, and branching on their length would be mispredicted. So the prefix includes the bytes that
-        // follow a separator, which can only increase it.
+        // Separators are short, and branching on their length would be mispredicted. So the 8-byte prefix may include bytes
+        // after the separator. That can only increase the prefix, so no entry is wrongly skipped.
         self.skip(|index, stored, tail| {
             index < first || (!stored.overflows && prefix(tail) < bound)
         })

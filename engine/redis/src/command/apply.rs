@@ -1,6 +1,6 @@
 //! Runs a command against the state when its log entry is applied.
 
-use super::keys::{self, dump, expiry, moving};
+use super::keys::{self, dump, expiry, rename};
 use super::keyspace::internal_key;
 use super::strings::{self, compare};
 use super::{Command, Reply, State, Stop, transaction};
@@ -15,7 +15,7 @@ pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     state.within_quota(command, |state| apply_nested(command, state))
 }
 
-/// Runs a command within an enclosing atomic unit, which the caller must roll back if the quota is exceeded.
+/// Runs a command within a transaction or script, which the caller must roll back if the quota is exceeded.
 pub fn apply_nested(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     let (database, command) = command.split_database();
     if let Command::Exec(transaction) = command {
@@ -53,12 +53,12 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         Command::MSet(pairs) => strings::mset(pairs, state),
         Command::Del(keys) => keys::del(keys, state),
         Command::Exists(keys) => keys::exists(keys, state),
-        Command::Rename { keys, if_absent } => moving::rename(keys, *if_absent, state),
+        Command::Rename { keys, if_absent } => rename::rename(keys, *if_absent, state),
         Command::Copy {
             keys,
             replace,
             database,
-        } => moving::copy(keys, *replace, *database, state),
+        } => rename::copy(keys, *replace, *database, state),
         Command::Restore(restore) => dump::restore(restore, state),
         Command::Expire(expire) => expiry::expire(expire, state),
         Command::FlushAll => keys::clear(None, state),

@@ -27,18 +27,18 @@ pub struct Call {
 
 /// The functions that validate and run a command in the table. Created by `call!`.
 #[derive(Clone, Copy, Debug)]
-pub struct Functions {
+pub struct CallFns {
     pub(super) check: fn(&mut Args<'_>) -> Result<(), Reply>,
-    pub(super) run: Run,
+    pub(super) run: RunFn,
 }
 
-type Run = fn(&mut Args<'_>, &mut State<'_>) -> Result<Reply, Stop>;
+type RunFn = fn(&mut Args<'_>, &mut State<'_>) -> Result<Reply, Stop>;
 
 /// The handler of a command: `call!(read, run)`, where `read` parses [`Args`], and `run` takes the result and a
 /// [`State`].
 macro_rules! call {
     ($read:path, $run:path) => {
-        $crate::command::metadata::spec::Handler::Call($crate::command::call::Functions {
+        $crate::command::metadata::spec::Handler::Call($crate::command::call::CallFns {
             check: |arguments| $read(arguments).map(drop),
             run: |arguments, state| $run($read(arguments)?, state),
         })
@@ -53,7 +53,7 @@ impl Call {
     /// The error reply, if the arguments are invalid.
     pub(super) fn new(
         spec: &'static Spec,
-        functions: Functions,
+        functions: CallFns,
         arguments: Vec<Bytes>,
     ) -> Result<Self, Reply> {
         (functions.check)(&mut Args::shared(spec.name, &arguments))?;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{Call, KeyRange, PubSubMessage, Restore, SetIf, SharedScript, Transaction};
 
-/// A data command. Connection-level commands are [`super::Session`].
+/// A data command. Connection-level commands are [`super::SessionCommand`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Any command that has no variant of its own.
@@ -181,13 +181,13 @@ pub struct Expire {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExpireCondition {
     /// NX: only if the key has no deadline.
-    pub absent: bool,
+    pub if_no_ttl: bool,
     /// XX: only if the key has a deadline.
-    pub present: bool,
+    pub if_has_ttl: bool,
     /// GT: only if the new deadline is later. No deadline counts as infinite.
-    pub later: bool,
+    pub if_later: bool,
     /// LT: only if the new deadline is earlier.
-    pub earlier: bool,
+    pub if_earlier: bool,
 }
 
 /// The arguments of SCAN.

@@ -24,7 +24,6 @@ mod number;
 mod parse;
 pub mod pattern;
 mod publish;
-mod replayed;
 mod reply;
 mod script;
 mod session;
@@ -36,24 +35,27 @@ mod strings;
 pub mod table;
 pub mod testing;
 mod transaction;
+mod unconditional;
 
 pub use crate::collection::{SHORT_STRING_BYTES, Type};
 pub use apply::{apply, apply_nested};
-pub use blocking::{BlockingCommand, Source};
-pub use call::{Call, Functions};
+pub use blocking::{BlockingCommand, WaitSource};
+pub use call::{Call, CallFns};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
 pub use entry::author::Author;
 pub use entry::clock_step::{clock_step_back_payload, is_clock_step_back, removes_expired};
 pub use entry::effects::{effect_payloads, no_effects_payload};
 pub use entry::encoding::{METERED_SINCE, SEMANTICS, SEMANTICS_0_3};
-pub use entry::machine::{CommandMachine, EntryTally, prefetch_for_maintenance};
+pub use entry::machine::{CommandMachine, EntrySummary, prefetch_for_maintenance};
 pub use entry::payload::{
-    Bounds, Quota, Sweep, bounded_payload, build_increment_payload, command_in, command_payload,
-    conditional_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
-    put_payload, sweep_payload,
+    ApplyParams, Quota, Sweep, build_increment_payload, command_in, command_payload,
+    conditional_payload, evict_payload, expire_fields_payload, expire_payload, payload_with_params,
+    prune_payload, put_payload, sweep_payload,
 };
-pub use entry::pipeline::{MAX_SHARED_BYTES, Pipeline, PipelineResult, ReadOptions, read_now};
-pub use entry::read_set::{ReadSet, read_set_holds};
+pub use entry::pipeline::{
+    MAX_SHARED_BYTES, Pipeline, PipelineResult, ReadOptions, try_read_inline,
+};
+pub use entry::read_set::{ReadSet, is_read_set_valid};
 pub use entry::receipts::{Receipt, receipts_in, with_receipts};
 pub use hashes::field_args::FieldArgs;
 pub use incremental::build::{
@@ -66,22 +68,21 @@ pub use keys::cursors::{Cursors, Position, SCAN_HASHES, SCAN_ISSUERS, issuer_of,
 pub use keys::dump::{KEY_EXISTS, Restore, restore_target_key};
 pub use keys::explained_command_index;
 pub use keys::live_keys::{KeyScan, KeySnapshot};
-pub use keys::moving::parse_database;
 pub use keys::object::memory_usage;
 pub use keys::random_key::{key_at_rank, random_key_by_seeking};
+pub use keys::rename::parse_database;
 pub use keys::scan_range::{KeyRange, keys_in_order};
 pub use keyspace::bulk::BulkEncoder;
-pub use keyspace::census::{Census, DatabaseCounts};
 pub use keyspace::data_size::{DataSize, key_size, stored_size};
 pub use keyspace::events::{Event, EventKind, KeyspaceListener, Message};
 pub use keyspace::expiring_hashes::{ExpiringHashes, HashCounts};
+pub use keyspace::range_meta::{DatabaseCounts, RangeMeta};
 pub(crate) use keyspace::split_key;
 pub use keyspace::{
     DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, MAX_PREFETCHED_KEY_BYTES,
-    PREFIX_BYTES as KEYS_PREFIX_BYTES, census_key, deadline_index_bounds,
-    field_deadline_index_bounds, garbage_marker_bounds, internal_key, internal_key_kind,
-    key_record_bounds, prefetch_hash, pruning_marker_bounds, span_of, split_deadline,
-    split_garbage,
+    PREFIX_BYTES as KEYS_PREFIX_BYTES, deadline_index_bounds, field_deadline_index_bounds,
+    garbage_marker_bounds, internal_key, internal_key_kind, key_record_bounds, prefetch_hash,
+    pruning_marker_bounds, range_meta_key, span_of, split_deadline, split_garbage,
 };
 pub use metadata::categories::CATEGORIES;
 pub use metadata::introspect::{command_reply, markdown};
@@ -101,7 +102,7 @@ pub use state::{
     Meta, OpenCollection, ReadSummary, Scope, State, Stop, Value, WrittenChunks, is_alive,
 };
 pub use strings::compare::SetIf;
-pub use table::{Flag, Parsed, Session, Spec, parse};
+pub use table::{Flag, Parsed, SessionCommand, Spec, parse};
 pub use testing::memory_keyspace::MemoryKeyspace;
 pub use transaction::{Transaction, WatchRegistration, WatchResult, WatchedKey, exec};
 pub use trilith_store::task::Task;

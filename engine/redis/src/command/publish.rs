@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Reply, Session};
+use super::{Reply, SessionCommand};
 
 const TOO_LONG: Reply =
     Reply::error("ERR message is too long; channel name and message together must be under 16 MiB");
@@ -25,7 +25,7 @@ impl PubSubMessage {
     pub const MAX_BYTES: usize = (16 << 20) - size_of::<u32>();
 
     /// Parses the arguments of PUBLISH or SPUBLISH, and rejects a message that is too long.
-    pub fn parse(session: Session, args: &[Bytes]) -> Result<Self, Reply> {
+    pub fn parse(session: SessionCommand, args: &[Bytes]) -> Result<Self, Reply> {
         if args[1].len() + args[2].len() > Self::MAX_BYTES {
             return Err(TOO_LONG);
         }
@@ -33,7 +33,7 @@ impl PubSubMessage {
         Ok(Self {
             channel: Bytes::copy_from_slice(&args[1]),
             message: Bytes::copy_from_slice(&args[2]),
-            is_shard: session == Session::SPublish,
+            is_shard: session == SessionCommand::SPublish,
         })
     }
 }

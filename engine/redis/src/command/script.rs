@@ -125,7 +125,7 @@ impl Command {
 /// Runs a command that scans keys. `None` interrupts the script as [slow](Interrupt::Slow).
 pub type Scanner<'a> = &'a dyn Fn(&Command) -> Option<Reply>;
 
-type IsHeld<'a> = &'a dyn Fn(&[u8]) -> bool;
+type IsWriteBlocked<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 /// A script's interface to the store.
 pub struct ScriptContext<'a, 'b> {
@@ -141,7 +141,7 @@ pub struct ScriptContext<'a, 'b> {
     is_speculative: bool,
     has_used_all_keys: bool,
     /// Returns whether writes to a key must wait for a [build](super::BuildPlan).
-    is_held: Option<IsHeld<'a>>,
+    is_write_blocked: Option<IsWriteBlocked<'a>>,
 }
 
 impl<'a, 'b> ScriptContext<'a, 'b> {
@@ -159,7 +159,7 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
             scanner,
             is_speculative: false,
             has_used_all_keys: false,
-            is_held: None,
+            is_write_blocked: None,
         }
     }
 
@@ -174,14 +174,14 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
         self.has_used_all_keys
     }
 
-    /// Makes a write to a held key interrupt the run as [slow](Interrupt::Slow).
-    pub fn set_held(&mut self, is_held: IsHeld<'a>) {
-        self.is_held = Some(is_held);
+    /// Makes a write interrupt the script as [slow](Interrupt::Slow) if an incremental build blocks writes to its key.
+    pub fn set_write_blocked(&mut self, is_held: IsWriteBlocked<'a>) {
+        self.is_write_blocked = Some(is_held);
     }
 
     /// A counter that grows with each script or transaction that writes or publishes.
     pub fn write_count(&self) -> usize {
-        self.state.changes().writes().len() + self.state.tally.messages
+        self.state.changes().writes().len() + self.state.summary.message_count
     }
 
     /// See [`State::event_offset`].
@@ -224,14 +224,14 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
         if self.state.scope.is_delete_only && command.adds_data() {
             return Err(Interrupt::Terminated(STORAGE_FULL));
         }
-        if let Some(is_held) = self.is_held
+        if let Some(is_held) = self.is_write_blocked
             && command.is_write()
             && command.keys().any(|key| is_held(key))
         {
             return Err(Interrupt::Slow);
         }
         if command.is_keyspace_wide() {
-            // Scans wait for the disk, and a flush cannot be rolled back separately.
+            // Only for a script on its own thread: scans wait for the disk, and a flush cannot be rolled back alone.
             let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
             self.has_used_all_keys = true;
@@ -259,7 +259,7 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
     fn check_quota<T>(&self, result: Result<T, Abort>) -> Result<T, Interrupt> {
         match result {
             Err(Abort::OverQuota) if self.has_own_thread() => Err(Interrupt::Terminated(
-                self.state.scope.bounds.quota.rejection(),
+                self.state.scope.params.quota.error_reply(),
             )),
             Err(Abort::OverQuota) => Err(Interrupt::Slow),
             Ok(_) if !self.state.pagers.is_empty() => Err(Interrupt::Slow),
@@ -272,7 +272,7 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
 
     /// Whether more than `1 / divisor` of the quota is in use.
     fn exceeds_share(&self, divisor: u64) -> bool {
-        match self.state.scope.bounds.quota {
+        match self.state.scope.params.quota {
             Quota::Memory(bytes) => self.state.retained_bytes() > bytes / divisor,
             Quota::SavedBytes(_) => false,
         }
@@ -288,10 +288,10 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
         if !self.is_single_node {
             self.slot = command.keys().next().map(|key| self.mode.slot_of(key));
         }
-        // Long replies are not sent from here. Paging only detects early that the transaction must run by itself.
+        // Paged replies are never sent from here. Paging is enabled only to detect early that the transaction must run alone.
         self.state.scope.paging = Paging::indirect(command.first_script().is_none());
         self.state.pagers.clear();
-        let before = self.state.begin_unit(command);
+        let before = self.state.begin_request(command);
         self.dispatch(command)
             .inspect_err(|_| self.state.undo(before))
     }

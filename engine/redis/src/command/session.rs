@@ -2,7 +2,7 @@
 
 /// A command that is served on the client's connection instead of by the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Session {
+pub enum SessionCommand {
     /// ACL and its subcommands.
     Acl,
     /// ASKING.

@@ -205,7 +205,7 @@ pub fn exec(
                     break;
                 }
             }
-            // Commands were skipped, so only a run with their records loaded can decide whether the quota is exceeded.
+            // Commands were skipped on cache misses, so only a retry with their records loaded can decide on the quota.
             Err(Abort::OverQuota) if !miss.keys.is_empty() => break,
             Err(abort) => return Err(abort),
         }

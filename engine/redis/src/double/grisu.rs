@@ -5,7 +5,7 @@
 
 /// The value `mantissa` × 2^`exponent`.
 #[derive(Clone, Copy)]
-struct Power {
+struct ExtendedFloat {
     mantissa: u64,
     exponent: i32,
 }
@@ -14,7 +14,7 @@ const MIN_POWER: i32 = -348;
 const POWER_STEP: i32 = 8;
 
 /// Every eighth power of ten, starting at [`MIN_POWER`].
-static POWERS: [Power; 87] = {
+static POWERS: [ExtendedFloat; 87] = {
     let mut powers = [power_of_ten(0); 87];
     let mut index = 0;
     while index < powers.len() {
@@ -25,7 +25,7 @@ static POWERS: [Power; 87] = {
 };
 
 /// Computes 10^`power`, rounded to 64 bits. 60 guard bits absorb the intermediate rounding errors.
-const fn power_of_ten(mut power: i32) -> Power {
+const fn power_of_ten(mut power: i32) -> ExtendedFloat {
     let (mut mantissa, mut exponent) = (1u128 << 123, -123);
     while power != 0 {
         (mantissa, exponent) = match power > 0 {
@@ -37,7 +37,7 @@ const fn power_of_ten(mut power: i32) -> Power {
         exponent += excess as i32;
         power -= power.signum();
     }
-    Power {
+    ExtendedFloat {
         mantissa: ((mantissa + (1 << 59)) >> 60) as u64,
         exponent: exponent + 60,
     }

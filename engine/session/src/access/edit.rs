@@ -57,7 +57,7 @@ impl UserEdit {
                 for rule in rules {
                     rules::apply(&mut user, rule).map_err(error_reply)?;
                 }
-                // Users are stored as their rules.
+                // Users are stored as rule text, so that text must parse back to the same user.
                 let rules = user.describe();
                 if !User::parse(name, &rules).is_ok_and(|reparsed| reparsed.describe() == rules) {
                     return Err(error_reply(

@@ -79,7 +79,7 @@ impl Identity {
 
     /// Whether the connection has authenticated, or its user requires no password.
     pub fn is_authenticated(&self) -> bool {
-        self.credential != Credential::None || self.user.is_open()
+        self.credential != Credential::None || self.user.allows_anonymous()
     }
 
     /// Keeps a connection authenticated after it has edited the users itself.
@@ -107,7 +107,7 @@ impl AccessControl {
             true => self.check_permissions(identity, spec, args)?,
             false => Rejection::Unauthenticated(NO_AUTH),
         };
-        // Rejected here rather than by the command itself, so that nothing runs without permission.
+        // An invalid subcommand's error takes precedence. Return it here, so that the command never runs unauthorized.
         Some(subcommand_error(spec, args).map_or(rejection, Rejection::Invalid))
     }
 

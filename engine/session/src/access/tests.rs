@@ -204,12 +204,12 @@ fn auth_error_code(hub: &Hub, identity: &mut super::Identity, line: &str) -> Opt
 #[test]
 fn all_clients_are_rejected_until_users_are_loaded() {
     let hub = starting_hub();
-    let mut identity = hub.access.anonymous();
+    let mut identity = hub.access.anonymous_identity();
     for line in ["PING", "AUTH outdated", "GET k", "ACL WHOAMI"] {
         let code = auth_error_code(&hub, &mut identity, line);
         assert_eq!(code.as_deref(), Some("LOADIN"), "{line}");
     }
-    assert!(!hub.access.is_open());
+    assert!(!hub.access.allows_anonymous());
     set_default_user(&hub, UsersStatus::Cached, 1, "on >pw ~* &* +@all");
     let code = auth_error_code(&hub, &mut identity, "PING");
     assert_eq!(code.as_deref(), Some("NOAUTH"));
@@ -232,7 +232,7 @@ fn authentication_against_stale_users_is_rechecked_against_current_users() {
     ] {
         let hub = starting_hub();
         set_default_user(&hub, UsersStatus::Cached, 4, before);
-        let mut identity = hub.access.anonymous();
+        let mut identity = hub.access.anonymous_identity();
         if let Some(password) = password {
             let access = &hub.access;
             assert!(access.authenticate(&mut identity, b"default", password.as_bytes()));
@@ -251,7 +251,7 @@ fn authentication_against_stale_users_is_rechecked_against_current_users() {
 fn an_authenticated_connection_survives_a_password_change() {
     let hub = starting_hub();
     set_default_user(&hub, UsersStatus::Current, 4, "on >old ~* +@all");
-    let mut identity = hub.access.anonymous();
+    let mut identity = hub.access.anonymous_identity();
     assert!(hub.access.authenticate(&mut identity, b"default", b"old"));
     for rules in ["on >new ~* +@all", "off ~* +@all"] {
         set_default_user(&hub, UsersStatus::Current, 5, rules);

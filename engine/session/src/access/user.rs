@@ -65,7 +65,7 @@ impl User {
     }
 
     /// Whether the user is enabled and requires no password.
-    pub fn is_open(&self) -> bool {
+    pub fn allows_anonymous(&self) -> bool {
         self.is_enabled && self.needs_no_password
     }
 

@@ -117,7 +117,9 @@ impl AccessControl {
         table.rules = rules;
         self.generation.fetch_add(1, SeqCst);
         let default = &table.users[DEFAULT_USER];
-        set_restricted(table.users.len() > 1 || !default.is_open() || !default.is_unrestricted());
+        set_restricted(
+            table.users.len() > 1 || !default.allows_anonymous() || !default.is_unrestricted(),
+        );
         if is_fresher {
             *self.status.lock() = status;
             self.status_changed.notify(usize::MAX);
@@ -170,7 +172,7 @@ impl AccessControl {
     }
 
     /// The identity of a connection that has not authenticated yet.
-    pub(crate) fn anonymous(&self) -> Identity {
+    pub(crate) fn anonymous_identity(&self) -> Identity {
         let table = self.table.read();
         let user = Arc::clone(&table.users[DEFAULT_USER]);
         Identity {
@@ -181,7 +183,7 @@ impl AccessControl {
     }
 
     /// The identity of a client that another node has authenticated.
-    pub fn delegated(&self, name: &str) -> Option<Identity> {
+    pub fn delegated_identity(&self, name: &str) -> Option<Identity> {
         Some(Identity {
             user: self.user(name).filter(|_| self.is_loaded())?,
             credential: Credential::Password,
@@ -190,8 +192,8 @@ impl AccessControl {
     }
 
     /// Whether clients can run commands without a password.
-    pub fn is_open(&self) -> bool {
-        self.anonymous().is_authenticated()
+    pub fn allows_anonymous(&self) -> bool {
+        self.anonymous_identity().is_authenticated()
     }
 
     /// Authenticates a connection as the user `name`. On failure, returns false and leaves `identity` unchanged.
@@ -212,7 +214,7 @@ impl AccessControl {
         *identity = Identity {
             user: Arc::clone(user),
             credential: match self.status() {
-                // The user accepts any password, so this one proves nothing.
+                // A `nopass` user accepts any password, so this one does not count as a credential.
                 _ if !digest.is_among(&user.passwords) => Credential::None,
                 UsersStatus::Current => Credential::Password,
                 _ => Credential::UnconfirmedPassword(digest),

@@ -22,8 +22,8 @@ impl Client {
         self.hub.prechecks.contains(Precheck::Access) && !self.identity.is_authenticated()
     }
 
-    /// Whether the connection may stay open. A client that only receives pushes sends nothing that could be rejected, so it
-    /// is closed when its user starts to require a password that it has not presented.
+    /// Whether the connection may stay open. A client that receives pushes need not send any command, so it is disconnected
+    /// if it has not authenticated and its user now requires a password.
     #[inline]
     pub fn may_stay_open(&mut self) -> bool {
         !self.hub.prechecks.contains(Precheck::Access)
@@ -68,7 +68,7 @@ impl Client {
     /// Handles AUTH; `args` excludes the command name.
     pub(super) fn auth(&mut self, args: &[Bytes]) -> Reply {
         let (name, password) = match args {
-            [_] if self.hub.access.is_open() => {
+            [_] if self.hub.access.allows_anonymous() => {
                 return Reply::error(
                     "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
                 );

@@ -1,7 +1,7 @@
 //! Dispatches the commands that do not go to the store.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, Session, command_reply, parse_database, subcommand};
+use trilith_redis::command::{Reply, SessionCommand, command_reply, parse_database, subcommand};
 
 use super::Client;
 use crate::access::{self, UserEdit};
@@ -36,118 +36,118 @@ pub enum HostAction {
 /// Whether earlier pipelined commands must complete before `session` runs, because it observes their effects or changes how
 /// replies are encoded.
 #[inline]
-pub fn waits_for_replies(session: Session) -> bool {
+pub fn waits_for_replies(session: SessionCommand) -> bool {
     matches!(
         session,
-        Session::Acl
-            | Session::BgRewriteAof
-            | Session::BgSave
-            | Session::Compact
-            | Session::Client
-            | Session::Cluster
-            | Session::Config
-            | Session::Consistency
-            | Session::Debug
-            | Session::Hello
-            | Session::Info
-            | Session::LastSave
-            | Session::Latency
-            | Session::Memory
-            | Session::Monitor
-            | Session::PSubscribe
-            | Session::PubSub
-            | Session::Publish
-            | Session::PUnsubscribe
-            | Session::ReplConf
-            | Session::Reset
-            | Session::Ring
-            | Session::Save
-            | Session::Shutdown
-            | Session::SlowLog
-            | Session::SPublish
-            | Session::SSubscribe
-            | Session::SUnsubscribe
-            | Session::Subscribe
-            | Session::Sync
-            | Session::Unsubscribe
-            | Session::Wait
-            | Session::WaitAof
+        SessionCommand::Acl
+            | SessionCommand::BgRewriteAof
+            | SessionCommand::BgSave
+            | SessionCommand::Compact
+            | SessionCommand::Client
+            | SessionCommand::Cluster
+            | SessionCommand::Config
+            | SessionCommand::Consistency
+            | SessionCommand::Debug
+            | SessionCommand::Hello
+            | SessionCommand::Info
+            | SessionCommand::LastSave
+            | SessionCommand::Latency
+            | SessionCommand::Memory
+            | SessionCommand::Monitor
+            | SessionCommand::PSubscribe
+            | SessionCommand::PubSub
+            | SessionCommand::Publish
+            | SessionCommand::PUnsubscribe
+            | SessionCommand::ReplConf
+            | SessionCommand::Reset
+            | SessionCommand::Ring
+            | SessionCommand::Save
+            | SessionCommand::Shutdown
+            | SessionCommand::SlowLog
+            | SessionCommand::SPublish
+            | SessionCommand::SSubscribe
+            | SessionCommand::SUnsubscribe
+            | SessionCommand::Subscribe
+            | SessionCommand::Sync
+            | SessionCommand::Unsubscribe
+            | SessionCommand::Wait
+            | SessionCommand::WaitAof
     )
 }
 
 impl Client {
     /// Handles a command whose arity has been checked. `args` includes the command name, and its elements may be moved out.
-    pub fn handle(&mut self, session: Session, args: &mut [Bytes]) -> HostAction {
+    pub fn handle(&mut self, session: SessionCommand, args: &mut [Bytes]) -> HostAction {
         HostAction::Reply(match session {
-            Session::Acl => {
+            SessionCommand::Acl => {
                 return access::handle(args, &self.identity, &self.hub)
                     .unwrap_or_else(HostAction::Reply);
             }
-            Session::Auth => self.auth(&args[1..]),
-            Session::Ping => self.ping(args),
-            Session::Echo => Reply::Bulk(std::mem::take(&mut args[1])),
-            Session::Select => match parse_database(&args[1]) {
+            SessionCommand::Auth => self.auth(&args[1..]),
+            SessionCommand::Ping => self.ping(args),
+            SessionCommand::Echo => Reply::Bulk(std::mem::take(&mut args[1])),
+            SessionCommand::Select => match parse_database(&args[1]) {
                 Ok(database) => {
                     self.select(database);
                     Reply::OK
                 }
                 Err(reply) => reply,
             },
-            Session::SwapDb => databases::swap(&args[1], &args[2]),
-            Session::Discard
-            | Session::Exec
-            | Session::Multi
-            | Session::Unwatch
-            | Session::Watch => return HostAction::Transaction,
-            Session::Reset => return HostAction::Reset,
-            Session::Quit => return HostAction::ReplyAndClose(Reply::OK),
-            Session::Command => command_reply(args),
-            Session::Hello => self.hello(args),
-            Session::Client => return clients::handle(args, self),
-            Session::Monitor => return HostAction::Monitor,
-            Session::PubSub => pubsub::introspect(args, &self.hub.channels),
-            Session::Subscribe
-            | Session::PSubscribe
-            | Session::Unsubscribe
-            | Session::SSubscribe
-            | Session::SUnsubscribe
-            | Session::PUnsubscribe => return HostAction::ChangeSubscriptions,
-            Session::Module => match subcommand(args) {
+            SessionCommand::SwapDb => databases::swap_reply(&args[1], &args[2]),
+            SessionCommand::Discard
+            | SessionCommand::Exec
+            | SessionCommand::Multi
+            | SessionCommand::Unwatch
+            | SessionCommand::Watch => return HostAction::Transaction,
+            SessionCommand::Reset => return HostAction::Reset,
+            SessionCommand::Quit => return HostAction::ReplyAndClose(Reply::OK),
+            SessionCommand::Command => command_reply(args),
+            SessionCommand::Hello => self.hello(args),
+            SessionCommand::Client => return clients::handle(args, self),
+            SessionCommand::Monitor => return HostAction::Monitor,
+            SessionCommand::PubSub => pubsub::introspect(args, &self.hub.channels),
+            SessionCommand::Subscribe
+            | SessionCommand::PSubscribe
+            | SessionCommand::Unsubscribe
+            | SessionCommand::SSubscribe
+            | SessionCommand::SUnsubscribe
+            | SessionCommand::PUnsubscribe => return HostAction::ChangeSubscriptions,
+            SessionCommand::Module => match subcommand(args) {
                 Ok(row) if row.name == "list" => Reply::Array(Vec::new()),
                 Ok(row) => row.help(),
                 Err(reply) => reply,
             },
-            Session::Time => self.hub.time(),
-            Session::Asking
-            | Session::BgRewriteAof
-            | Session::BgSave
-            | Session::Compact
-            | Session::Cluster
-            | Session::Config
-            | Session::Consistency
-            | Session::Debug
-            | Session::Eval
-            | Session::Function
-            | Session::Info
-            | Session::LastSave
-            | Session::Latency
-            | Session::Lolwut
-            | Session::Memory
-            | Session::Publish
-            | Session::ReadOnly
-            | Session::ReadWrite
-            | Session::ReplConf
-            | Session::Ring
-            | Session::Role
-            | Session::Save
-            | Session::Script
-            | Session::Sentinel
-            | Session::Shutdown
-            | Session::SlowLog
-            | Session::SPublish
-            | Session::Sync
-            | Session::Wait
-            | Session::WaitAof => return HostAction::Execute,
+            SessionCommand::Time => self.hub.time(),
+            SessionCommand::Asking
+            | SessionCommand::BgRewriteAof
+            | SessionCommand::BgSave
+            | SessionCommand::Compact
+            | SessionCommand::Cluster
+            | SessionCommand::Config
+            | SessionCommand::Consistency
+            | SessionCommand::Debug
+            | SessionCommand::Eval
+            | SessionCommand::Function
+            | SessionCommand::Info
+            | SessionCommand::LastSave
+            | SessionCommand::Latency
+            | SessionCommand::Lolwut
+            | SessionCommand::Memory
+            | SessionCommand::Publish
+            | SessionCommand::ReadOnly
+            | SessionCommand::ReadWrite
+            | SessionCommand::ReplConf
+            | SessionCommand::Ring
+            | SessionCommand::Role
+            | SessionCommand::Save
+            | SessionCommand::Script
+            | SessionCommand::Sentinel
+            | SessionCommand::Shutdown
+            | SessionCommand::SlowLog
+            | SessionCommand::SPublish
+            | SessionCommand::Sync
+            | SessionCommand::Wait
+            | SessionCommand::WaitAof => return HostAction::Execute,
         })
     }
 

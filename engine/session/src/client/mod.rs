@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::Mode;
-use trilith_redis::command::{Author, Command, Encoder, Protocol, Reply, Session};
+use trilith_redis::command::{Author, Command, Encoder, Protocol, Reply, SessionCommand};
 
 use crate::access::Identity;
 use crate::clients::{Activity, Attributes, ClientEntry};
@@ -53,7 +53,7 @@ impl Client {
     /// Creates the state for a connection registered with [`Hub::connect`].
     pub fn new(hub: &Arc<Hub>, entry: Arc<ClientEntry>, mode: Mode) -> Self {
         Self {
-            identity: hub.access.anonymous(),
+            identity: hub.access.anonymous_identity(),
             protocol: Protocol::Resp2,
             reply_mode: ReplyMode::On,
             hub: Arc::clone(hub),
@@ -100,7 +100,7 @@ impl Client {
         self.hub.stop_monitoring(&self.entry);
         let out = &mut Encoder::new(out, self.protocol);
         flush(&self.entry, self.protocol, was_subscribed, out);
-        self.identity = self.hub.access.anonymous();
+        self.identity = self.hub.access.anonymous_identity();
         self.protocol = Protocol::Resp2;
         self.database = 0;
         self.multi = Multi::default();
@@ -119,9 +119,14 @@ impl Client {
 
     /// Records activity for CLIENT LIST and the idle timeout: the last command, the size of the requests in progress, and
     /// the size of the current request's arguments.
-    pub fn record_activity(&self, last: Option<CommandId>, query_bytes: usize, args_bytes: usize) {
+    pub fn record_activity(
+        &self,
+        last_command: Option<CommandId>,
+        query_bytes: usize,
+        args_bytes: usize,
+    ) {
         let activity = Activity {
-            last,
+            last_command,
             queued: self.multi.queued(),
             watches: self.multi.watch_count(),
             query_bytes,
@@ -138,7 +143,11 @@ impl Client {
     }
 
     /// The error for a command that is not allowed in subscribed mode. `session` is `None` for a store command.
-    pub fn check_subscribed_mode(&self, session: Option<Session>, name: &[u8]) -> Option<Reply> {
+    pub fn check_subscribed_mode(
+        &self,
+        session: Option<SessionCommand>,
+        name: &[u8],
+    ) -> Option<Reply> {
         if !self.is_in_subscribed_mode() || session.is_some_and(pubsub::is_allowed_while_subscribed)
         {
             return None;
@@ -151,7 +160,12 @@ impl Client {
     }
 
     /// Runs a command for which [`HostAction::ChangeSubscriptions`] was returned, and appends its confirmations to `out`.
-    pub fn change_subscriptions(&mut self, session: Session, args: &[Bytes], out: &mut Vec<u8>) {
+    pub fn change_subscriptions(
+        &mut self,
+        session: SessionCommand,
+        args: &[Bytes],
+        out: &mut Vec<u8>,
+    ) {
         let out = &mut Encoder::new(out, self.protocol);
         let was_subscribed = self.subscriptions.count() > 0;
         let flush = |out: &mut Encoder<'_>| flush(&self.entry, self.protocol, was_subscribed, out);

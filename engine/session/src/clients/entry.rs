@@ -111,7 +111,7 @@ pub struct TrackingInfo {
 /// A snapshot of a client's activity, for CLIENT LIST.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Activity {
-    pub last: Option<CommandId>,
+    pub last_command: Option<CommandId>,
     /// The number and total size of the queued commands, within MULTI.
     pub queued: Option<(usize, usize)>,
     /// The number of watched keys.
@@ -197,7 +197,7 @@ impl ClientEntry {
 
     /// Records the latest activity, and resets the idle time.
     pub(crate) fn record_activity(&self, activity: Activity, now_s: u64) {
-        let number = (activity.last).map_or(0, |id| u32::from(id.0) + 1);
+        let number = (activity.last_command).map_or(0, |id| u32::from(id.0) + 1);
         self.last_command.store(number, Relaxed);
         self.query_bytes.store(activity.query_bytes, Relaxed);
         self.args_bytes.store(activity.args_bytes, Relaxed);

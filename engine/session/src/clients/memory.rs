@@ -25,7 +25,7 @@ pub struct Buffers {
     /// The peak size of buffered replies since the client was last idle for long.
     pub replies_peak: AtomicUsize,
     /// This connection's contribution to [`ClientMemory::buffers`].
-    counted: AtomicUsize,
+    accounted_bytes: AtomicUsize,
 }
 
 impl Buffers {
@@ -53,14 +53,14 @@ pub(super) struct ClientMemory {
 impl ClientMemory {
     /// Removes a closed connection from the total.
     pub(super) fn release(&self, entry: &ClientEntry) {
-        (self.buffers).fetch_sub(entry.buffers.counted.swap(0, Relaxed), Relaxed);
+        (self.buffers).fetch_sub(entry.buffers.accounted_bytes.swap(0, Relaxed), Relaxed);
     }
 }
 
 impl ClientEntry {
     /// The memory that counts towards `maxmemory-clients`: large buffers, unread messages, and the MULTI queue.
     fn memory_bytes(&self) -> usize {
-        self.buffers.counted.load(Relaxed) + self.outbox.backlog().1 + self.multi_bytes()
+        self.buffers.accounted_bytes.load(Relaxed) + self.outbox.backlog().1 + self.multi_bytes()
     }
 }
 
@@ -74,13 +74,16 @@ impl Clients {
     /// Accounts for a change in a connection's [`Buffers`], which may evict any client. Only the connection's own task may
     /// call this.
     #[inline]
-    pub fn count_buffers(&self, entry: &ClientEntry) {
+    pub fn account_buffers(&self, entry: &ClientEntry) {
         let bytes = Some(entry.buffers.bytes()).filter(|&bytes| bytes > UNCOUNTED_BYTES);
-        let (bytes, before) = (bytes.unwrap_or(0), entry.buffers.counted.load(Relaxed));
+        let (bytes, before) = (
+            bytes.unwrap_or(0),
+            entry.buffers.accounted_bytes.load(Relaxed),
+        );
         if bytes == before {
             return;
         }
-        entry.buffers.counted.store(bytes, Relaxed);
+        entry.buffers.accounted_bytes.store(bytes, Relaxed);
         let change = bytes.wrapping_sub(before);
         let total = (self.memory.buffers.fetch_add(change, Relaxed)).wrapping_add(change);
         if bytes > before && (1..total).contains(&self.memory.max_bytes.load(Relaxed)) {

@@ -102,7 +102,7 @@ impl Clients {
     }
 
     /// The number of clients that are in a blocking command or paused.
-    pub fn blocked(&self) -> usize {
+    pub fn blocked_count(&self) -> usize {
         let entries = self.entries.lock();
         entries.values().filter(|entry| entry.is_blocked()).count()
     }
@@ -152,7 +152,7 @@ impl Clients {
                 entry.outbox.close();
             }
         }
-        // The memory limit is not checked when messages and MULTI queues grow.
+        // Enforce `maxmemory-clients` here, because it is not checked when push messages or MULTI commands are queued.
         self.limit_memory();
     }
 

@@ -144,7 +144,7 @@ impl Outbox {
         let mut queue = self.queue.lock();
         let is_invalidate_all = push == Push::Invalidate(None);
         if is_invalidate_all && queue.pushes.back() == Some(&push) {
-            // FLUSHALL sends this message once per range.
+            // Skip the duplicate: FLUSHALL sends this invalidation once per range.
             return;
         }
         queue.bytes += push.bytes();

@@ -97,7 +97,7 @@ impl Hub {
     }
 
     /// The remaining time for which commands of `class` are paused; `None` if they are not.
-    pub fn pause_left(&self, class: PauseClass) -> Option<Duration> {
+    pub fn pause_remaining(&self, class: PauseClass) -> Option<Duration> {
         let pause = self.pauses.current.lock();
         let left = pause.until.saturating_sub(self.host.monotonic());
         if left.is_zero() {
@@ -116,7 +116,7 @@ impl Hub {
     ) {
         loop {
             let changed = self.pauses.changed.listen();
-            let Some(left) = self.pause_left(class) else {
+            let Some(left) = self.pause_remaining(class) else {
                 return;
             };
             futures_lite::future::or(changed, sleep(left)).await;

@@ -49,7 +49,7 @@ impl Announcer {
     pub(super) fn record(&self, name: &Bytes, kind: SubscriptionKind) {
         let mut state = self.state.lock();
         if let Some(changed) = &mut state.changed {
-            // The name may be part of a client's input buffer.
+            // Copy the name, so that it does not retain the client's input buffer.
             changed[kind as usize].insert(Bytes::copy_from_slice(name));
             drop(state);
             self.request();
@@ -86,7 +86,7 @@ impl Channels {
 
     /// Takes the recorded changes. Returns at least one announcement, as even an empty one reveals a gap.
     pub fn take_announcements(&self) -> Vec<Announcement> {
-        // Held throughout, so that no change is lost between reading a count and assigning the sequence number.
+        // Keep the lock throughout, so that no change is lost between reading a count and assigning the sequence number.
         let mut state = self.announcer.state.lock();
         state.is_due = false;
         let changed = state.changed.replace(Default::default());

@@ -1,30 +1,37 @@
 //! The Pub/Sub commands that manage and inspect subscriptions.
 
 use bytes::Bytes;
-use trilith_redis::command::{Encoder, Reply, Session, pattern, subcommand};
+use trilith_redis::command::{Encoder, Reply, SessionCommand, pattern, subcommand};
 
 use super::SubscriptionKind::{self, Channel, Pattern, ShardChannel};
 use super::{Channels, Subscriptions};
 
 /// The commands that change subscriptions, each with its name, its subscription kind, and whether it subscribes.
-const COMMANDS: [(Session, &str, SubscriptionKind, bool); 6] = [
-    (Session::Subscribe, "subscribe", Channel, true),
-    (Session::Unsubscribe, "unsubscribe", Channel, false),
-    (Session::PSubscribe, "psubscribe", Pattern, true),
-    (Session::PUnsubscribe, "punsubscribe", Pattern, false),
-    (Session::SSubscribe, "ssubscribe", ShardChannel, true),
-    (Session::SUnsubscribe, "sunsubscribe", ShardChannel, false),
+const COMMANDS: [(SessionCommand, &str, SubscriptionKind, bool); 6] = [
+    (SessionCommand::Subscribe, "subscribe", Channel, true),
+    (SessionCommand::Unsubscribe, "unsubscribe", Channel, false),
+    (SessionCommand::PSubscribe, "psubscribe", Pattern, true),
+    (SessionCommand::PUnsubscribe, "punsubscribe", Pattern, false),
+    (SessionCommand::SSubscribe, "ssubscribe", ShardChannel, true),
+    (
+        SessionCommand::SUnsubscribe,
+        "sunsubscribe",
+        ShardChannel,
+        false,
+    ),
 ];
 
 /// Whether a subscribed RESP2 client may send this command. Replies to other commands would be indistinguishable from
 /// messages.
-pub fn is_allowed_while_subscribed(session: Session) -> bool {
-    matches!(session, Session::Ping | Session::Quit | Session::Reset)
-        || COMMANDS.iter().any(|(command, ..)| *command == session)
+pub fn is_allowed_while_subscribed(session: SessionCommand) -> bool {
+    matches!(
+        session,
+        SessionCommand::Ping | SessionCommand::Quit | SessionCommand::Reset
+    ) || COMMANDS.iter().any(|(command, ..)| *command == session)
 }
 
 /// Whether a command adds subscriptions.
-pub fn subscribes(session: Session) -> bool {
+pub fn subscribes(session: SessionCommand) -> bool {
     COMMANDS
         .iter()
         .any(|&(command, .., adds)| adds && command == session)
@@ -41,7 +48,7 @@ pub fn is_confirmed_by_push(args: &[Bytes]) -> bool {
 /// `flush` writes the pending messages. They must precede the confirmation of a removal, after which a RESP2 client would
 /// mistake them for replies.
 pub fn change_subscriptions(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     subscriptions: &mut Subscriptions,
     out: &mut Encoder<'_>,
@@ -54,7 +61,7 @@ pub fn change_subscriptions(
         [] => subscriptions.names(kind),
         names => names.to_vec(),
     };
-    let confirmation = |name, count| [Reply::fixed(command), name, number(count)];
+    let confirmation = |name, count| [Reply::fixed(command), name, int_reply(count)];
     if names.is_empty() {
         let count = subscriptions.confirmation_count(kind);
         out.push(&confirmation(Reply::Null, count));
@@ -71,7 +78,7 @@ pub fn change_subscriptions(
     }
 }
 
-fn number(count: usize) -> Reply {
+fn int_reply(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
@@ -97,11 +104,11 @@ pub fn introspect(args: &[Bytes], channels: &Channels) -> Reply {
         ("numsub", names) => {
             let counts = names.iter().flat_map(|name| {
                 let count = channels.subscribers(name, kind);
-                [Reply::Bulk(name.clone()), number(count)]
+                [Reply::Bulk(name.clone()), int_reply(count)]
             });
             Reply::Array(counts.collect())
         }
-        ("numpat", _) => number(channels.count_everywhere(Pattern)),
+        ("numpat", _) => int_reply(channels.count_everywhere(Pattern)),
         ("help", _) => row.help(),
         _ => Reply::SYNTAX,
     }

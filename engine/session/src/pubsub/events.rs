@@ -73,7 +73,7 @@ impl KeyspaceListener for Notifier {
     }
 
     fn on_flush(&self, range: u32) -> bool {
-        // In cluster mode, a flush has an entry in each range that its node leads. The first represents all of them.
+        // In cluster mode, FLUSHALL logs an entry in each range that this node leads. Invalidate only for the first.
         let is_first = self.mode == Mode::Standalone
             || self.publishes(range) && !(0..range).rev().any(|lower| self.publishes(lower));
         if is_first {
@@ -109,7 +109,7 @@ impl KeyspaceListener for Notifier {
     fn on_change(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
         if hub.tracked_keys.has_clients() {
-            // A command may trigger an expiry, but its client is not the author of that change.
+            // NOLOOP does not suppress expirations, even if the client's own command triggered them.
             let author = (event.author).filter(|_| !matches!(event.name, "expired" | "hexpired"));
             hub.tracked_keys.invalidate(event.key, author, max_bytes);
         }

@@ -138,7 +138,7 @@ fn no_evict_clients_and_clients_without_buffers_are_not_evicted() {
 fn set_buffered_bytes(connection: &Connection<'_>, bytes: usize) {
     let entry = &connection.client.entry;
     entry.buffers.replies_queued.store(bytes, Relaxed);
-    connection.server.hub.clients.count_buffers(entry);
+    connection.server.hub.clients.account_buffers(entry);
 }
 
 #[test]

@@ -18,8 +18,8 @@ use trilith_redis::Mode;
 use trilith_redis::command::table::find;
 pub use trilith_redis::command::testing::split_args;
 use trilith_redis::command::{
-    Command, Encoder, Event, KeyspaceListener, MemoryKeyspace, Parsed, Reply, Session, WatchResult,
-    WatchedKey, parse,
+    Command, Encoder, Event, KeyspaceListener, MemoryKeyspace, Parsed, Reply, SessionCommand,
+    WatchResult, WatchedKey, parse,
 };
 use trilith_redis::slot::{range_of_slot, slot_of};
 
@@ -199,7 +199,7 @@ impl Connection<'_> {
         }
     }
 
-    fn handle(&mut self, session: Session, args: &mut [Bytes]) -> Option<Reply> {
+    fn handle(&mut self, session: SessionCommand, args: &mut [Bytes]) -> Option<Reply> {
         let (server, client) = (self.server, &mut self.client);
         Some(match client.handle(session, args) {
             HostAction::Reply(reply) | HostAction::ReplyAndClose(reply) => reply,
@@ -233,7 +233,9 @@ impl Connection<'_> {
                 }
                 edited.unwrap_or_else(|error| error)
             }
-            HostAction::Execute if matches!(session, Session::Publish | Session::SPublish) => {
+            HostAction::Execute
+                if matches!(session, SessionCommand::Publish | SessionCommand::SPublish) =>
+            {
                 let published = PubSubMessage::parse(session, args).unwrap();
                 Reply::Int(server.hub.publish(&published) as i64)
             }

@@ -55,7 +55,10 @@ fn watches_outlive_exec_until_the_store_has_the_transaction() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("WATCH k; MULTI");
-    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut split_args("EXEC")) else {
+    let Action::Exec(exec) = a
+        .client
+        .transact(SessionCommand::Exec, &mut split_args("EXEC"))
+    else {
         panic!("expected Action::Exec")
     };
     let transaction = exec.plan::<()>().finish().0.unwrap();
@@ -99,12 +102,18 @@ fn only_commands_before_a_script_are_staged() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("MULTI; FUNCTION FLUSH; EVAL x 0; SCRIPT FLUSH");
-    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut split_args("EXEC")) else {
+    let Action::Exec(exec) = a
+        .client
+        .transact(SessionCommand::Exec, &mut split_args("EXEC"))
+    else {
         panic!("expected Action::Exec")
     };
     let mut plan = exec.plan::<()>();
     let first = plan.next_action(&a.client).unwrap();
-    assert!(matches!(first, PlanAction::Stage(Session::Function, _)));
+    assert!(matches!(
+        first,
+        PlanAction::Stage(SessionCommand::Function, _)
+    ));
     let second = plan.next_action(&a.client).unwrap();
     assert!(matches!(second, PlanAction::Script(_)));
     plan.add_reply(Reply::OK);

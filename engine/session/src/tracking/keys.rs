@@ -70,7 +70,7 @@ impl TrackedKeys {
 
     /// The total number of BCAST prefixes.
     pub fn prefixes(&self) -> usize {
-        let all = upgraded(&self.broadcast_trackers).into_iter();
+        let all = live_trackers(&self.broadcast_trackers).into_iter();
         all.map(|tracker| tracker.options().prefixes.len()).sum()
     }
 
@@ -131,7 +131,7 @@ impl TrackedKeys {
     pub(crate) fn invalidate(&self, key: &[u8], author: Option<Author>, max_bytes: usize) {
         let epoch = || (self.pending.load(SeqCst) > 0).then(|| self.epoch.load(SeqCst));
         let readers = self.table.on_key_change(key, author, epoch).into_iter();
-        let broadcast = upgraded(&self.broadcast_trackers).into_iter();
+        let broadcast = live_trackers(&self.broadcast_trackers).into_iter();
         for tracker in readers.chain(broadcast.filter(|tracker| tracker.matches_prefix(key))) {
             if !tracker.ignores(author) {
                 tracker.notify(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
@@ -166,7 +166,7 @@ impl TrackedKeys {
         for (tracker, keys) in keys_by_client.into_values() {
             tracker.notify(Some(keys), max_bytes);
         }
-        for tracker in upgraded(&self.broadcast_trackers) {
+        for tracker in live_trackers(&self.broadcast_trackers) {
             tracker.notify(None, max_bytes);
         }
     }
@@ -175,7 +175,7 @@ impl TrackedKeys {
     pub(crate) fn flush(&self, max_bytes: usize) {
         // The only range of standalone mode spans all shards.
         (self.table).on_range_change(Mode::Standalone, 0, || self.epoch.load(SeqCst));
-        for tracker in upgraded(&self.trackers) {
+        for tracker in live_trackers(&self.trackers) {
             tracker.notify(None, max_bytes);
         }
     }
@@ -187,6 +187,6 @@ fn invalidate_readers(tracked: &TrackedKey, max_bytes: usize) {
     }
 }
 
-fn upgraded(trackers: &Trackers) -> Vec<Arc<Tracker>> {
+fn live_trackers(trackers: &Trackers) -> Vec<Arc<Tracker>> {
     trackers.read().iter().filter_map(Weak::upgrade).collect()
 }

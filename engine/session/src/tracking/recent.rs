@@ -30,7 +30,7 @@ struct Change {
 impl RecentChanges {
     /// Records a change of the key with this hash.
     pub(super) fn record(&mut self, hash: u64, author: Option<Author>, epoch: Epoch) {
-        // Otherwise a hot key would displace all others.
+        // Merge consecutive changes of the same key, or a hot key would displace all others.
         (self.changes).pop_back_if(|last| (last.hash, last.author) == (hash, author));
         if self.changes.len() == MAX_CHANGES
             && let Some(oldest) = self.changes.pop_front()

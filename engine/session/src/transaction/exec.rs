@@ -7,7 +7,9 @@
 use std::vec;
 
 use bytes::Bytes;
-use trilith_redis::command::{Command, Reply, Session, Transaction, WatchResult, subcommand};
+use trilith_redis::command::{
+    Command, Reply, SessionCommand, Transaction, WatchResult, subcommand,
+};
 
 use super::{NO_REPLY, Queued};
 use crate::pubsub::{Channels, PubSubMessage};
@@ -36,9 +38,9 @@ pub enum PlanAction<'a> {
     /// Prepare this EVAL or FCALL, and call [`Plan::add_script`] or [`Plan::add_reply`].
     Script(Vec<Bytes>),
     /// Run this command now, and call [`Plan::add_reply`].
-    RunNow(Session, Vec<Bytes>),
+    RunNow(SessionCommand, Vec<Bytes>),
     /// This command is deferred, but a later script must see any code that it loads.
-    Stage(Session, &'a [Bytes]),
+    Stage(SessionCommand, &'a [Bytes]),
 }
 
 /// A transaction that is waiting for the store's reply.
@@ -51,7 +53,7 @@ pub struct PendingExec<S> {
 enum Part<S> {
     Store,
     Script(S),
-    Deferred(Session, Vec<Bytes>),
+    Deferred(SessionCommand, Vec<Bytes>),
     Replied(Reply),
 }
 
@@ -62,15 +64,18 @@ pub enum Outcome<S> {
     /// A script's reply. The host must now apply the script's side effects outside the store.
     Script(S, Reply),
     /// A deferred command, which the host must run now.
-    Deferred(Session, Vec<Bytes>),
+    Deferred(SessionCommand, Vec<Bytes>),
 }
 
 impl Exec {
     /// Turns PUBLISH and SPUBLISH into store commands, so that their messages are replicated in the transaction's log
     /// entry.
-    pub fn log_messages(&mut self, channels: &Channels) {
+    pub fn replicate_messages(&mut self, channels: &Channels) {
         for (_, queued) in &mut self.queue {
-            if let Queued::Session(session @ (Session::Publish | Session::SPublish), args) = queued
+            if let Queued::Session(
+                session @ (SessionCommand::Publish | SessionCommand::SPublish),
+                args,
+            ) = queued
             {
                 *queued = match PubSubMessage::parse(*session, args) {
                     Ok(published) => Queued::Store(channels.publish_command(published)),
@@ -83,7 +88,7 @@ impl Exec {
     /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
         let is_script =
-            |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(Session::Eval, _));
+            |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(SessionCommand::Eval, _));
         Plan {
             watches: self.watches,
             commands: Vec::with_capacity(self.queue.len()),
@@ -107,7 +112,7 @@ impl<S> Plan<S> {
                     self.add(Part::Store);
                 }
                 Queued::Reply(reply) => self.add_reply(reply),
-                Queued::Session(Session::Eval, args) => {
+                Queued::Session(SessionCommand::Eval, args) => {
                     self.scripts_left -= 1;
                     return Some(PlanAction::Script(args));
                 }
@@ -224,24 +229,24 @@ impl<S> PendingExec<S> {
 }
 
 /// Whether a command reads or changes only the connection's database, consistency or tracking.
-fn is_settings_command(session: Session, args: &[Bytes]) -> bool {
+fn is_settings_command(session: SessionCommand, args: &[Bytes]) -> bool {
     let is_tracking = |name| matches!(name, "tracking" | "caching" | "trackinginfo" | "getredir");
     match session {
-        Session::Select | Session::Consistency => true,
-        Session::Client => subcommand(args).is_ok_and(|row| is_tracking(row.name)),
+        SessionCommand::Select | SessionCommand::Consistency => true,
+        SessionCommand::Client => subcommand(args).is_ok_and(|row| is_tracking(row.name)),
         _ => false,
     }
 }
 
 /// Whether a command has no side effects, and does not depend on the effects of a deferred command.
-fn is_independent(session: Session) -> bool {
+fn is_independent(session: SessionCommand) -> bool {
     matches!(
         session,
-        Session::Echo
-            | Session::Memory
-            | Session::Ping
-            | Session::Role
-            | Session::Time
-            | Session::Unwatch
+        SessionCommand::Echo
+            | SessionCommand::Memory
+            | SessionCommand::Ping
+            | SessionCommand::Role
+            | SessionCommand::Time
+            | SessionCommand::Unwatch
     )
 }

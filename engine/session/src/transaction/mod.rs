@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Command, Flag, Parsed, Reply, Session, WatchResult, parse, subcommand,
+    Command, Flag, Parsed, Reply, SessionCommand, WatchResult, parse, subcommand,
 };
 
 use crate::access::Rejection;
@@ -65,7 +65,7 @@ struct Queue {
 #[derive(Debug)]
 enum Queued {
     Store(Command),
-    Session(Session, Vec<Bytes>),
+    Session(SessionCommand, Vec<Bytes>),
     /// The reply was determined before execution.
     Reply(Reply),
 }
@@ -77,7 +77,7 @@ pub enum EnqueueResult {
     /// The command was rejected, and EXEC will fail. Pass this reply to [`Client::reject`].
     Rejected(Reply),
     /// The command runs immediately instead of being queued, like EXEC and DISCARD.
-    Immediate(Session),
+    Immediate(SessionCommand),
 }
 
 /// The result of [`Client::transact`].
@@ -182,18 +182,20 @@ impl Client {
                 None => Ok(Queued::Store(command)),
             },
             Ok(Parsed::Session(session)) => match session {
-                Session::Discard
-                | Session::Exec
-                | Session::Multi
-                | Session::Quit
-                | Session::Reset
-                | Session::Watch => return EnqueueResult::Immediate(session),
-                Session::SwapDb if let Some(command) = swap_command(args, self.mode) => {
+                SessionCommand::Discard
+                | SessionCommand::Exec
+                | SessionCommand::Multi
+                | SessionCommand::Quit
+                | SessionCommand::Reset
+                | SessionCommand::Watch => return EnqueueResult::Immediate(session),
+                SessionCommand::SwapDb if let Some(command) = swap_command(args, self.mode) => {
                     Ok(Queued::Store(command))
                 }
-                Session::Compact | Session::Save | Session::Shutdown => Err(NOT_ALLOWED_IN_MULTI),
-                // EXEC's reply would lack an element.
-                Session::Client if turns_replies_off(args) => {
+                SessionCommand::Compact | SessionCommand::Save | SessionCommand::Shutdown => {
+                    Err(NOT_ALLOWED_IN_MULTI)
+                }
+                // Not allowed, because a suppressed reply would leave EXEC's array one element short.
+                SessionCommand::Client if turns_replies_off(args) => {
                     Ok(Queued::Reply(NOT_ALLOWED_IN_MULTI))
                 }
                 session => {
@@ -223,28 +225,28 @@ impl Client {
     }
 
     /// Handles MULTI, EXEC, DISCARD, WATCH and UNWATCH.
-    pub fn transact(&mut self, session: Session, args: &mut [Bytes]) -> Action {
+    pub fn transact(&mut self, session: SessionCommand, args: &mut [Bytes]) -> Action {
         Action::Reply(match (session, self.is_in_multi()) {
-            (Session::Exec, true) => return self.exec(),
-            (Session::Watch, false) => {
+            (SessionCommand::Exec, true) => return self.exec(),
+            (SessionCommand::Watch, false) => {
                 let keys = args[1..].iter_mut().map(std::mem::take);
                 return Action::Watch(Command::Watch(keys.collect()));
             }
-            (Session::Multi, false) => {
+            (SessionCommand::Multi, false) => {
                 self.multi.queue = Some(Queue {
                     generation: self.identity.generation(),
                     ..Queue::default()
                 });
                 Reply::OK
             }
-            (Session::Discard, true) => {
+            (SessionCommand::Discard, true) => {
                 self.multi = Multi::default();
                 Reply::OK
             }
-            (Session::Multi, true) => Reply::error("ERR MULTI calls can not be nested"),
-            (Session::Watch, true) => Reply::error("ERR WATCH inside MULTI is not allowed"),
-            (Session::Exec, false) => Reply::error("ERR EXEC without MULTI"),
-            (Session::Discard, false) => Reply::error("ERR DISCARD without MULTI"),
+            (SessionCommand::Multi, true) => Reply::error("ERR MULTI calls can not be nested"),
+            (SessionCommand::Watch, true) => Reply::error("ERR WATCH inside MULTI is not allowed"),
+            (SessionCommand::Exec, false) => Reply::error("ERR EXEC without MULTI"),
+            (SessionCommand::Discard, false) => Reply::error("ERR DISCARD without MULTI"),
             _ => {
                 self.multi.watches.clear();
                 Reply::OK
@@ -293,7 +295,7 @@ impl Client {
 
     /// Rechecks permissions, and returns the error reply if the user may no longer run a queued command.
     fn recheck(&self, id: Option<CommandId>, queued: &Queued) -> Option<Reply> {
-        // The arguments may belong to an equivalent command, so check the permission for `id`.
+        // The arguments may name an equivalent command, so check the permission for the original one, `id`.
         let (access, spec) = (&self.hub.access, id?.spec()?);
         let check = |args: &[Bytes]| access.check_permissions(&self.identity, spec, args);
         let rejection = match queued {

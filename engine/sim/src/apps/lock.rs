@@ -28,8 +28,8 @@ struct LockKeys {
 #[derive(Debug)]
 struct LockState {
     holder: Option<u64>,
-    turns: u64,
-    /// The log's elements from index `turns - 1` on.
+    log_len: u64,
+    /// The log's elements from index `log_len - 1` on.
     tail: Vec<u64>,
 }
 
@@ -43,19 +43,19 @@ impl LockKeys {
             log,
             counts,
         } = self;
-        let turns = query(format!("HGET {counts} turns"))?.pop().unwrap_or(0);
+        let log_len = query(format!("HGET {counts} turns"))?.pop().unwrap_or(0);
         Ok(LockState {
             holder: query(format!("GET {holder}"))?.pop(),
-            turns,
-            tail: query(format!("LRANGE {log} {} -1", turns.saturating_sub(1)))?,
+            log_len,
+            tail: query(format!("LRANGE {log} {} -1", log_len.saturating_sub(1)))?,
         })
     }
 }
 
 impl LockState {
     fn is_consistent(&self) -> bool {
-        let holder = self.tail.last().copied().filter(|_| self.turns % 2 == 1);
-        self.tail.len() == usize::from(self.turns > 0) && self.holder == holder
+        let holder = self.tail.last().copied().filter(|_| self.log_len % 2 == 1);
+        self.tail.len() == usize::from(self.log_len > 0) && self.holder == holder
     }
 }
 
@@ -86,13 +86,13 @@ pub(crate) fn toggle_lock(
     let logged = state.holder.as_ref().map_or(token.clone(), u64::to_string);
     call(format!("RPUSH {log} {logged}"))?;
     behaviour.maybe_interrupt(has_own_thread)?;
-    call(format!("HSET {counts} turns {}", state.turns + 1))?;
+    call(format!("HSET {counts} turns {}", state.log_len + 1))?;
     if state.holder.is_some() {
         call(format!("DEL {holder}"))?;
         return Ok(Reply::Null);
     }
     call(format!("SET {holder} {token}"))?;
-    Ok(Reply::Int(state.turns.cast_signed()))
+    Ok(Reply::Int(state.log_len.cast_signed()))
 }
 
 /// The lock application, which tracks acquisitions and increments for the final check.
@@ -109,7 +109,7 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// `undeclared_slot` holds the keys that scripts do not declare.
+    /// Creates a lock. Its holder key is in `slot`; the keys that its scripts do not declare are in `undeclared_slot`.
     pub(super) fn new(number: usize, slot: &Slot, undeclared_slot: &Slot) -> Self {
         Self {
             keys: LockKeys {
@@ -171,7 +171,7 @@ impl App for Lock {
         self.in_flight[client] = Some(self.last_token);
         let (keys, token) = (self.keys.clone(), self.last_token.to_string());
         let arguments = [keys.holder, keys.log, keys.counts, token];
-        // Only the holder is declared.
+        // The script declares only the holder key.
         let args = to_args(Program::Lock, &arguments[..1], behaviour, &arguments);
         from_args(&args, process).map(Command::script)
     }
@@ -221,7 +221,7 @@ impl App for Lock {
     }
 
     fn add_stats(&self, stats: &mut AppStats) {
-        stats.locked += self.acquired.values().flatten().count() as u64;
+        stats.lock_acquisitions += self.acquired.values().flatten().count() as u64;
     }
 }
 

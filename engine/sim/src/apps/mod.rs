@@ -82,8 +82,8 @@ trait App: MaybeSend + MaybeSync {
 /// Counts of the applications' successful operations, for the [`Report`](super::Report).
 #[derive(Default)]
 pub(super) struct AppStats {
-    pub(super) popped: u64,
-    pub(super) locked: u64,
+    pub(super) popped_count: u64,
+    pub(super) lock_acquisitions: u64,
 }
 
 /// The state shared between a client and the task that runs its request.

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use super::{App, AppStats, DirectRead, command, numbers_in};
 use crate::TestRuntime;
-use crate::checkers::queue::{QueueHistory, QueueViolation::Invented, check};
+use crate::checkers::queue::{QueueHistory, QueueViolation::NeverPushed, check};
 use crate::keys::Slot;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
@@ -46,7 +46,7 @@ pub(super) struct Queue {
     database: u8,
     next_element: u64,
     /// Whether an element was pushed and no pop has finished since.
-    is_pending: bool,
+    awaits_pop: bool,
 }
 
 impl Queue {
@@ -58,7 +58,7 @@ impl Queue {
             history: QueueHistory::default(),
             database: (number % 2) as u8,
             next_element: 1,
-            is_pending: false,
+            awaits_pop: false,
         }
     }
 
@@ -79,12 +79,12 @@ impl Queue {
     /// Generates the producer's next request, if any.
     fn next_push(&mut self, random: &mut Random) -> Option<(QueueOp, Command)> {
         let count = match self.pattern {
-            Pattern::Handoff if self.is_pending => return None,
+            Pattern::Handoff if self.awaits_pop => return None,
             Pattern::Shared if random.below(16) == 0 => 1 + random.below(40),
             _ => 1,
         };
         let elements = self.next_element..self.next_element + count;
-        (self.next_element, self.is_pending) = (elements.end, true);
+        (self.next_element, self.awaits_pop) = (elements.end, true);
         let args = Vec::from_iter(elements.clone().map(|element| element.to_string()));
         let command = self.command(&format!("RPUSH {} {}", self.key, args.join(" ")));
         Some((QueueOp::Push(elements), command))
@@ -146,7 +146,7 @@ impl App for Queue {
         let Some(op) = self.in_flight[client].take() else {
             return;
         };
-        self.is_pending &= matches!(reply, Some(Reply::Int(_)));
+        self.awaits_pop &= matches!(reply, Some(Reply::Int(_)));
         let history = &mut self.history;
         match (op, reply) {
             (_, Some(Reply::Error(_))) => {}
@@ -168,12 +168,12 @@ impl App for Queue {
         self.history.remaining = read(&self.read_remaining()).unwrap_or_default();
         self.history.moved = read(&self.read_moved()).filter(|_| self.pattern == Pattern::Reliable);
         let mut found = check(&self.history);
-        // If acknowledged writes may be lost, so may pops, and their elements are delivered again.
-        found.retain(|violation| has_guarantees || matches!(violation, Invented(_)));
+        // With a weak quorum, pushes and pops may be lost, so only an element that was never pushed is a violation.
+        found.retain(|violation| has_guarantees || matches!(violation, NeverPushed(_)));
         Vec::from_iter(found.iter().map(|violation| format!("{violation:?}")))
     }
 
     fn add_stats(&self, stats: &mut AppStats) {
-        stats.popped += self.history.popped.len() as u64;
+        stats.popped_count += self.history.popped.len() as u64;
     }
 }

@@ -65,7 +65,7 @@ pub enum Op {
         /// The watched keys, with the values that the client read after the `WATCH`.
         watched: Vec<(Key, Option<Value>)>,
         /// The ID of the `WATCH` operation.
-        watched_by: OpId,
+        watch_op: OpId,
         /// The transaction's operations.
         ops: Vec<Op>,
     },
@@ -104,9 +104,9 @@ pub enum Ttl {
     /// There is no such key.
     Missing,
     /// The key does not expire.
-    Forever,
+    NoExpiry,
     /// The remaining milliseconds.
-    LeftMs(u64),
+    RemainingMs(u64),
 }
 
 /// The outcome of an operation, as its client observed it.
@@ -157,7 +157,7 @@ impl Operation {
         self.outcome != Outcome::Failed
     }
 
-    /// The event by which the operation certainly took effect; [`NEVER`] unless it succeeded.
+    /// The event number by which the operation had certainly taken effect; [`NEVER`] unless it succeeded.
     pub(super) fn effective_by(&self) -> u64 {
         match self.outcome {
             Outcome::Ok(_) => self.returned,

@@ -18,7 +18,7 @@ impl Model {
                 self.values.insert(*key, Value::Register(*value));
                 Reply::Done
             }
-            Op::Ttl(key) if self.values.contains_key(key) => Reply::Ttl(Ttl::Forever),
+            Op::Ttl(key) if self.values.contains_key(key) => Reply::Ttl(Ttl::NoExpiry),
             Op::Ttl(_) => Reply::Ttl(Ttl::Missing),
             Op::Delete(key) => Reply::Existed(self.values.remove(key).is_some()),
             Op::Incr(key) => self.increment(*key),

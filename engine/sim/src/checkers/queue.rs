@@ -24,7 +24,7 @@ pub struct QueueHistory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum QueueViolation {
     /// The element was never pushed, or its push was rejected.
-    Invented(u64),
+    NeverPushed(u64),
     /// The element was popped twice, or is still queued after its pop.
     Duplicated(u64),
     /// These elements are missing, and pops with an unknown outcome cannot account for all of them.
@@ -54,7 +54,7 @@ fn check_conservation(
     let (mut violations, mut seen) = (Vec::new(), BTreeSet::new());
     for &element in taken.iter().chain(&history.remaining) {
         if !history.pushed.contains_key(&element) {
-            violations.push(QueueViolation::Invented(element));
+            violations.push(QueueViolation::NeverPushed(element));
         }
         if !seen.insert(element) {
             violations.push(QueueViolation::Duplicated(element));
@@ -71,7 +71,7 @@ fn check_conservation(
 }
 
 fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
-    // Sorted by the start of a push: the earliest time at which an element of that push, or of a later one, was received.
+    // Pairs of a push's start time and the earliest end of a pop of that push or any later one, sorted by start time.
     let pops = history.popped.iter();
     let mut received: Vec<(u64, u64)> = pops
         .clone()
@@ -83,7 +83,7 @@ fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
     }
     let remaining = history.remaining.iter().map(|element| (element, u64::MAX));
     let popped = pops.map(|(element, pop)| (element, pop.start));
-    // Each element was queued until its pop began.
+    // FIFO order is violated if a later element was received before this element's pop began.
     let violations = popped.chain(remaining).filter_map(|(element, until_us)| {
         let pushed_us = history.pushed.get(element)?.end;
         let (_, received_us) =
@@ -95,7 +95,7 @@ fn check_order(history: &QueueHistory) -> Vec<QueueViolation> {
 
 #[cfg(test)]
 mod tests {
-    use super::QueueViolation::{Duplicated, Invented, Lost, Overtaken};
+    use super::QueueViolation::{Duplicated, Lost, NeverPushed, Overtaken};
     use super::*;
 
     /// A history in which elements 1 and 2 were pushed in order, the push of 3 has an unknown outcome, and pops are
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_violation_is_detected() {
-        assert_eq!(check(&history(&[1, 2, 4], &[])), [Invented(4)]);
+        assert_eq!(check(&history(&[1, 2, 4], &[])), [NeverPushed(4)]);
         assert_eq!(check(&history(&[1, 2], &[2])), [Duplicated(2)]);
         assert_eq!(check(&history(&[2], &[])), [Lost(vec![1])]);
         assert_eq!(check(&history(&[2, 1], &[])), [Overtaken(1)]);

@@ -189,7 +189,7 @@ fn random_op(shape: HistoryShape, random: &mut Random, serial: u64, model: &Mode
             let key = random.below(u64::from(shape.keys)) as u32;
             Op::Exec {
                 watched: vec![(key, model.values.get(&key).cloned())],
-                watched_by: 0,
+                watch_op: 0,
                 ops: parts(2, random),
             }
         }

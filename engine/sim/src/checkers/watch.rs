@@ -20,14 +20,12 @@ pub fn spurious_aborts(history: &History) -> Vec<OpId> {
     }
     let spurious = ops.iter().enumerate().filter(|(_, op)| {
         let Op::Exec {
-            watched,
-            watched_by,
-            ..
+            watched, watch_op, ..
         } = &op.op
         else {
             return false;
         };
-        let since = ops.get(*watched_by).map_or(0, |watch| watch.invoked);
+        let since = ops.get(*watch_op).map_or(0, |watch| watch.invoked);
         let until = op.returned;
         let overlaps = |&(from, to): &(u64, u64)| from < until && (to > since || to == NEVER);
         let modified = |key: &Key| writes.get(key).is_some_and(|w| w.iter().any(overlaps));
@@ -59,7 +57,7 @@ mod tests {
         let exec = Op::Exec {
             watched: vec![(0, None)],
             // Operation IDs are in invocation order, and `other` may be invoked first.
-            watched_by: usize::from(other.0 < 10),
+            watch_op: usize::from(other.0 < 10),
             ops: vec![Op::Set(0, 9)],
         };
         let rows = vec![watch, other, ok(20, 21, exec, Reply::Aborted)];

@@ -23,7 +23,7 @@ pub(super) struct Client {
     /// The write to send next, after a write with an unknown outcome.
     pub(super) follow_up: Option<PlannedRequest>,
     /// The machine on which an operation last failed, and the time of that failure.
-    pub(super) avoided: Option<(usize, u64)>,
+    pub(super) last_failure: Option<(usize, u64)>,
 }
 
 /// An operation in progress. It may take several requests.
@@ -60,7 +60,7 @@ impl Operation {
 impl Client {
     pub(super) fn choose_machine(&mut self, cluster: &Cluster<Simulation>) -> usize {
         let count = cluster.machines.len();
-        match self.avoided {
+        match self.last_failure {
             Some((index, since_us)) if count > 1 && cluster.now_us < since_us + AVOID_US => {
                 (index + 1 + self.random.index(count - 1)) % count
             }

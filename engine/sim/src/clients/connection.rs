@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::dispatch::execute_for_client;
-use crate::wire::Node;
+use crate::output::Node;
 use crate::workload::{PlannedRequest, RequestBody};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Client;
@@ -31,15 +31,15 @@ impl Client for Connection {
     }
 }
 
-/// Returns the task that serves a request. `request_id` selects whether the connection is already established, and whether
-/// a read is piggybacked.
+/// Returns the task that serves a request. `request_id` determines whether the connection is already established, and
+/// whether a read is pipelined behind a no-op write.
 pub(super) fn serve(
     node: Node,
     connection: Arc<Connection>,
     planned: PlannedRequest,
     request_id: u64,
 ) -> impl Future<Output = Reply> {
-    // A suspended process accepts a new connection only when it resumes.
+    // A new connection creates its batch inside the task, because a suspended process accepts it only on resuming.
     let established = request_id.is_multiple_of(2).then(|| node.new_batch());
     let is_piggybacked = !planned.is_write && request_id.is_multiple_of(4);
     async move {
@@ -58,7 +58,7 @@ pub(super) fn serve(
 
 const NO_CURRENT_REPLICA: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
 
-/// Returns a no-op write in the same slot as `read`. Pipelined before the read, it makes that a piggybacked read.
+/// Returns a no-op write in the same slot as `read`. A read pipelined behind it runs when that write is applied.
 fn noop_write_for(read: &Command) -> Option<Command> {
     let absent = [&read.keys().next()?[..], b":absent"].concat();
     Some(Command::Del(vec![absent.into()]))

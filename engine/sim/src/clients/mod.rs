@@ -12,10 +12,10 @@ use crate::checkers::{History, OpId, Outcome};
 use crate::cluster::Cluster;
 use crate::digest::hash_reply;
 use crate::keys::Keys;
+use crate::output::Node;
 use crate::requests::{Requests, classify};
 use crate::setup::{Scenario, Setup};
 use crate::simulation::Simulation;
-use crate::wire::Node;
 use crate::workload::{RequestBody, Workload};
 use client::{Client, Operation};
 #[cfg(all(test, not(target_family = "wasm")))]
@@ -26,7 +26,7 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// The time after which a client abandons an operation.
 const TIMEOUT_US: u64 = 1_200_000;
-/// The timeout of every third client, which is longer than a write may take (ring rule 17).
+/// The timeout of every third client. It exceeds the deadline by which a write must be appended (ring rule 17).
 const LONG_TIMEOUT_US: u64 = 6_000_000;
 /// The longest random delay before a retry.
 const MAX_BACKOFF_US: u64 = 30_000;
@@ -47,7 +47,7 @@ pub(super) enum AttemptResult {
     /// No process accepted the connection, so the request had no effect.
     Refused,
     /// The connection broke.
-    Gone,
+    Disconnected,
 }
 
 /// The workload clients, with their shared history and statistics.
@@ -58,28 +58,28 @@ pub(super) struct Clients {
     /// The writes in the history whose outcome is unknown.
     pub(super) unknown_writes: SortedMap<OpId, UnknownCause>,
     /// The time at which each paused machine was paused.
-    paused_us: SortedMap<usize, u64>,
+    paused_at_us: SortedMap<usize, u64>,
     /// The requests in flight. A request's context is its client's number.
     requests: Requests<usize>,
     /// The machine of each range's last known leader.
     leaders: SortedMap<RangeId, usize>,
     /// The range and command of each acknowledged write.
     pub(super) acknowledged_writes: SortedMap<OpId, (RangeId, Command)>,
-    pub(super) operations: u64,
-    pub(super) acknowledged: u64,
+    pub(super) operation_count: u64,
+    pub(super) ack_count: u64,
     /// Descriptions of the operations that timed out or have an unknown outcome.
     pub(super) failures: Vec<String>,
     /// The number of attempts that led to a redirect or a retry.
-    pub(super) redirected: u64,
+    pub(super) retry_count: u64,
     think_ms: u64,
     is_stopped: bool,
 }
 
 impl Clients {
     pub(super) fn new(setup: &Setup, cluster: &mut Cluster<Simulation>) -> Self {
-        let replicas = setup.quorum.replicas();
-        // A range correctly rejects a request that needs more replicas than it has, and it has fewer than N during a
-        // rolling restart.
+        let replicas = setup.quorum.replica_count();
+        // Do not raise R during a rolling restart: a range then has fewer than N replicas, and correctly rejects requests
+        // that need more.
         let has_restarts = setup.scenario == Scenario::Grow && setup.fault_schedule().is_empty();
         let varies_consistency =
             setup.has_guarantees() && setup.nodes >= usize::from(replicas) && !has_restarts;
@@ -90,7 +90,7 @@ impl Clients {
                 generation: 0,
                 operation: None,
                 follow_up: None,
-                avoided: None,
+                last_failure: None,
             };
             client.schedule(200_000, ClientEvent::Send, cluster);
             client
@@ -101,14 +101,14 @@ impl Clients {
             workload: Workload::new(keys, replicas, varies_consistency, setup.field_ttls),
             history: History::new(),
             unknown_writes: SortedMap::new(),
-            paused_us: SortedMap::new(),
+            paused_at_us: SortedMap::new(),
             requests: Requests::new(),
             leaders: SortedMap::new(),
             acknowledged_writes: SortedMap::new(),
-            operations: 0,
-            acknowledged: 0,
+            operation_count: 0,
+            ack_count: 0,
             failures: Vec::new(),
-            redirected: 0,
+            retry_count: 0,
             think_ms: setup.think_ms,
             is_stopped: false,
         }
@@ -123,12 +123,12 @@ impl Clients {
     }
 
     pub(super) fn on_pause(&mut self, index: usize, now_us: u64) {
-        self.paused_us.insert(index, now_us);
+        self.paused_at_us.insert(index, now_us);
     }
 
     /// Adds the duration of a pause that has ended to the operations that are still waiting on that machine.
     pub(super) fn on_resume(&mut self, index: usize, now_us: u64) {
-        let paused_us = self.paused_us.remove(&index).unwrap_or(now_us);
+        let paused_us = self.paused_at_us.remove(&index).unwrap_or(now_us);
         let clients = self.clients.iter_mut();
         let operations = clients.flat_map(|client| &mut client.operation);
         for operation in operations.filter(|op| op.machine == index) {
@@ -163,7 +163,7 @@ impl Clients {
             ClientEvent::Timeout => {
                 operation.connection.hang_up();
                 if let Some(id) = operation.request {
-                    self.requests.open.remove(&id);
+                    self.requests.in_flight.remove(&id);
                 }
                 let is_sent = operation.request.is_some();
                 classify(is_sent && operation.planned.is_write, None).err()
@@ -183,7 +183,7 @@ impl Clients {
             let (history, op) = (&mut self.history, planned.op.clone());
             history.invoke(number as u32, planned.slot, op, cluster.now_us)
         });
-        self.operations += 1;
+        self.operation_count += 1;
         client.generation += 1;
         let timeout_us = [TIMEOUT_US, TIMEOUT_US, LONG_TIMEOUT_US][number % 3];
         client.schedule(timeout_us, ClientEvent::Timeout, cluster);
@@ -242,7 +242,7 @@ impl Clients {
 
     /// Passes a node's reply to its client, after a network delay.
     pub(super) fn receive(&mut self, id: u64, reply: Reply, cluster: &mut Cluster<Simulation>) {
-        let Some(request) = self.requests.open.remove(&id) else {
+        let Some(request) = self.requests.in_flight.remove(&id) else {
             return;
         };
         let digest_input = [cluster.now_us, id, hash_reply(&reply)];
@@ -257,7 +257,11 @@ impl Clients {
     pub(super) fn disconnect(&mut self, index: usize, cluster: &mut Cluster<Simulation>) {
         let broken = self.requests.disconnect(index);
         for number in SortedSet::from_iter(broken.map(|request| request.context)) {
-            self.clients[number].schedule(1_000, ClientEvent::Result(AttemptResult::Gone), cluster);
+            self.clients[number].schedule(
+                1_000,
+                ClientEvent::Result(AttemptResult::Disconnected),
+                cluster,
+            );
         }
     }
 
@@ -273,12 +277,12 @@ impl Clients {
         (operation.request, operation.last_result) = (None, Some(attempt.clone()));
         let result = match &attempt {
             AttemptResult::Reply(reply) => classify(is_write, Some(reply)),
-            AttemptResult::Gone => classify(is_write, None),
+            AttemptResult::Disconnected => classify(is_write, None),
             AttemptResult::Moved(_) | AttemptResult::Refused => Err(Outcome::Failed),
         };
         match result {
             Ok(reply) => return Some(self.acknowledge(operation, reply, cluster)),
-            Err(Outcome::Failed) => self.redirected += 1,
+            Err(Outcome::Failed) => self.retry_count += 1,
             Err(outcome) => return Some(outcome),
         }
         let client = &mut self.clients[number];
@@ -312,7 +316,7 @@ impl Clients {
             cluster.invariants.add_violation(violation);
             return Outcome::Unknown;
         };
-        self.acknowledged += 1;
+        self.ack_count += 1;
         Outcome::Ok(decoded)
     }
 
@@ -325,7 +329,7 @@ impl Clients {
     ) {
         if !matches!(outcome, Outcome::Ok(_)) {
             self.leaders.remove(&operation.planned.range);
-            self.clients[number].avoided = Some((operation.machine, cluster.now_us));
+            self.clients[number].last_failure = Some((operation.machine, cluster.now_us));
             self.failures.push(format!(
                 "at {} ms: range {} on machine {}, {:?}: {outcome:?}, in flight: {}, last reply: {:?}",
                 cluster.now_ms(),

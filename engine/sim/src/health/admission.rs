@@ -2,14 +2,14 @@
 //! between them until each has admitted the other.
 
 use crate::machine::Machine;
+use crate::output::Node;
 use crate::simulation::Simulation;
-use crate::wire::Node;
 use trilith_cluster::ring::lineage::Verdict;
 use trilith_store::sorted::SortedMap;
 
 /// The interval between connection attempts.
 pub(crate) const DIAL_INTERVAL_US: u64 = 50_000;
-/// The interval at which a server saves its sightings.
+/// The interval at which a server persists the last seen state of its peers.
 const SAVE_INTERVAL_MS: u64 = 1_000;
 
 #[derive(Default)]
@@ -19,7 +19,7 @@ pub(crate) struct Connections {
     last_save_ms: u64,
 }
 
-/// Exchanges claims and verdicts between two nodes, each given with its address. Returns each node's verdict on the other.
+/// Has two nodes, each given with its address, verify each other's data directory. Returns each node's verdict on the other.
 pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
     let nodes = endpoints.each_ref().map(|&(node, _)| node);
     let claims = nodes.map(Node::claim);
@@ -39,7 +39,7 @@ pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
 /// Returns a machine's node and address, if its process can take part in a handshake.
 pub(super) fn endpoint_of(machine: &Machine) -> Option<(&Node, String)> {
     let node = machine.node.as_ref().filter(|_| !machine.is_paused)?;
-    (node.expulsion().is_none()).then(|| (node, machine.address()))
+    (node.fatal_verdict().is_none()).then(|| (node, machine.address()))
 }
 
 impl Simulation {
@@ -75,7 +75,7 @@ impl Simulation {
     fn connect(&mut self, a: usize, b: usize) {
         let (cluster, mut is_connected) = (&self.cluster, false);
         let endpoints = endpoint_of(&cluster.machines[a]).zip(endpoint_of(&cluster.machines[b]));
-        if let Some(endpoints) = endpoints.filter(|_| cluster.network.is_open(a, b)) {
+        if let Some(endpoints) = endpoints.filter(|_| cluster.network.is_reachable(a, b)) {
             is_connected = handshake(endpoints.into()) == [Verdict::Admitted, Verdict::Admitted];
         }
         for (index, peer) in [(a, b), (b, a)] {
@@ -88,7 +88,7 @@ impl Simulation {
         }
     }
 
-    pub(super) fn save_sightings(&mut self) {
+    pub(super) fn save_last_seen(&mut self) {
         let (now_ms, connections) = (self.cluster.now_ms(), &mut self.health.connections);
         if now_ms < connections.last_save_ms + SAVE_INTERVAL_MS {
             return;
@@ -96,7 +96,7 @@ impl Simulation {
         connections.last_save_ms = now_ms;
         for machine in &mut self.cluster.machines {
             if let Some(node) = machine.node.as_ref().filter(|_| !machine.is_paused) {
-                machine.directory.save_sightings(node.sightings());
+                machine.directory.save_last_seen(node.last_seen_runs());
             }
         }
     }
@@ -116,7 +116,7 @@ impl Simulation {
                     format!("machine {number}: an intact directory was found rolled back");
                 self.cluster.invariants.add_violation(violation);
             }
-            let Some(verdict) = node.expulsion() else {
+            let Some(verdict) = node.fatal_verdict() else {
                 continue;
             };
             if *verdict != Verdict::Replaced || !self.health.replacements.was_ever_enabled {

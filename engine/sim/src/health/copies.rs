@@ -1,6 +1,6 @@
 //! Copies of data directories that are restored over the original, or started alongside it (ring rule 18).
 //!
-//! Detection needs a witness, so a copy is used only once every other machine has saved a sighting that is ahead of it.
+//! Only a peer that has seen a later state can detect a copy, so a copy is used only once every peer has persisted one.
 
 use std::sync::Arc;
 
@@ -12,9 +12,9 @@ use crate::cluster;
 use crate::directory::Directory;
 use crate::faults::{Fault, FaultKind};
 use crate::machine::Machine;
+use crate::output::Node;
 use crate::replicas::ReplicaStatus;
 use crate::simulation::Simulation;
-use crate::wire::Node;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers};
 use trilith_cluster::ring::lineage::{LastSeenRun, Verdict};
@@ -45,7 +45,7 @@ struct Backup {
 }
 
 impl Backup {
-    /// Whether the copy is older than a sighting. Deliberately independent of the witnesses' code, which is under test.
+    /// Whether the copy is older than a peer's last seen state. Deliberately independent of the detection code under test.
     fn is_behind(&self, sighting: &LastSeenRun) -> bool {
         let run = self.directory.lineage.lock().current();
         sighting.run.number > run.number
@@ -56,7 +56,7 @@ impl Backup {
 /// A process that runs on a copied directory, at another address. It must never be admitted, so it needs no network.
 struct ClonedNode {
     original: NodeId,
-    /// The nodes that have a sighting of the original's later state. Nodes that join afterwards have none.
+    /// The nodes that have seen a later state of the original, and so can detect the clone. Nodes that join later cannot.
     witnesses: Vec<NodeId>,
     process: TestRuntime,
     start_result: Arc<Mutex<Option<Result<Node>>>>,
@@ -76,20 +76,20 @@ impl Drop for ClonedNode {
 pub(crate) struct DirectoryCopies {
     backups: Vec<Backup>,
     clones: Vec<ClonedNode>,
-    /// The rolled-back machine, until no other machine can have a sighting of its lost history.
+    /// The rolled-back machine, until every peer's last seen state is from after the rollback.
     pub(super) restored: Option<usize>,
-    /// The rolled-back machine, until one of its processes is admitted.
+    /// The rolled-back machine, until one of its processes passes a handshake.
     unadmitted: Option<usize>,
     /// The nodes that were ever rolled back.
     pub(super) rolled_back: SortedSet<NodeId>,
-    /// The nodes that were ever the only voter of a range. A copy from that time serves clients before it contacts any
-    /// witness.
+    /// The nodes that were ever the only voter of a range. They are not rolled back, because a copy from that time would
+    /// serve clients before any peer could detect it.
     sole_voters: SortedSet<NodeId>,
 }
 
 impl DirectoryCopies {
     pub(crate) fn on_event(&mut self, event: &Event) {
-        if let Event::Configured {
+        if let Event::ConfigChanged {
             voters, outgoing, ..
         } = event
         {
@@ -123,7 +123,7 @@ impl Simulation {
         let node = self.cluster.machines[index].node.clone()?;
         let is_healthy = node.failure().or_else(|| node.transient_error()).is_none()
             && self.operator.corrupt_disk != Some(index)
-            && !self.operator.failing.contains(&index);
+            && !self.operator.failing_disks.contains(&index);
         let copies = &self.health.copies;
         let may_elect_itself =
             fault.kind == FaultKind::Rollback && copies.sole_voters.contains(&node.id());
@@ -131,11 +131,11 @@ impl Simulation {
             return None;
         }
         let wal_limit = node.store().ranges().log_positions().0 + MAX_UNSYNCED_BYTES;
-        // A block device snapshot lacks unsynced data.
+        // `PowerLoss` models a block device snapshot, which lacks unsynced data.
         let mode = [CrashMode::ProcessKilled, CrashMode::PowerLoss][random.index(2)];
         let machine = &self.cluster.machines[index];
-        let (disk, mut directory) = (machine.disk.survivor(mode), machine.directory.copy());
-        disk.keep_no_log();
+        let (disk, mut directory) = (machine.disk.after_crash(mode), machine.directory.copy());
+        disk.disable_log();
         directory.map = node.view().map.clone();
         if random.coin_flip() {
             self.kill_and_restart(index, CrashMode::ProcessKilled, 100);
@@ -159,20 +159,23 @@ impl Simulation {
             let lineage = &self.cluster.machines[index].directory.lineage;
             let run = lineage.lock().current();
             let is_superseded = self.health.copies.unadmitted.is_none()
-                && self.all_sightings_match(index, |sighting| sighting.run == run);
+                && self.all_last_seen_match(index, |sighting| sighting.run == run);
             self.health.copies.restored.take_if(|_| is_superseded);
         }
         let (machines, backups) = (&self.cluster.machines, &mut self.health.copies.backups);
         backups.retain(|backup| machines[backup.machine].id == Some(backup.id));
         let is_due = |backup: &Backup| {
             self.cluster.now_ms() >= backup.fault.at_ms + backup.fault.duration_ms
-                && self.all_sightings_match(backup.machine, |sighting| backup.is_behind(sighting))
+                && self.all_last_seen_match(backup.machine, |sighting| backup.is_behind(sighting))
                 && self.health.copies.clones.is_empty()
                 && self.is_fully_redundant()
         };
         if let Some(position) = self.health.copies.backups.iter().position(is_due) {
             let backup = self.health.copies.backups.remove(position);
-            *self.injected.entry(backup.fault.kind.name()).or_default() += 1;
+            *self
+                .fault_counts
+                .entry(backup.fault.kind.name())
+                .or_default() += 1;
             match backup.fault.kind {
                 FaultKind::Rollback => self.roll_back(backup),
                 _ => self.start_clone(backup),
@@ -180,14 +183,14 @@ impl Simulation {
         }
     }
 
-    /// Whether every other machine has a synced sighting of this machine's node that satisfies `condition`.
-    fn all_sightings_match(&self, index: usize, condition: impl Fn(&LastSeenRun) -> bool) -> bool {
+    /// Whether every other machine has synced a last seen state of this machine's node that satisfies `condition`.
+    fn all_last_seen_match(&self, index: usize, condition: impl Fn(&LastSeenRun) -> bool) -> bool {
         let machines = &self.cluster.machines;
         let id = machines[index].id.unwrap_or_default();
         let is_witness = |machine: &&Machine| machine.id != Some(id) && !machine.is_removed;
         let mut witnesses = machines.iter().filter(is_witness).peekable();
         let matches = |witness: &Machine| {
-            let sighting = witness.directory.synced_sightings.get(&id);
+            let sighting = witness.directory.synced_last_seen.get(&id);
             sighting.is_some_and(&condition)
         };
         witnesses.peek().is_some() && witnesses.all(matches)
@@ -203,7 +206,7 @@ impl Simulation {
         let copies = &mut self.health.copies;
         (copies.restored, copies.unadmitted) = (Some(index), Some(index));
         copies.rolled_back.insert(backup.id);
-        // The other copies contain sightings of the lost history, or are part of it.
+        // The other copies belong to the history that this rollback discards, or refer to it as a peer's last seen state.
         copies.discard_backups();
     }
 
@@ -221,7 +224,7 @@ impl Simulation {
         })
     }
 
-    /// Checks that a rolled-back machine has flagged its replicas by the time it is admitted.
+    /// Checks that a rolled-back machine has flagged its replicas as possibly missing entries before any peer admits it.
     pub(super) fn check_admitted(&mut self, index: usize) {
         let unadmitted = &mut self.health.copies.unadmitted;
         if unadmitted.take_if(|machine| *machine == index).is_none() {
@@ -247,7 +250,7 @@ impl Simulation {
             observer: None,
             ..self.cluster.node_options(backup.machine)
         };
-        options.health.sightings = backup.directory.sightings;
+        options.health.last_seen_runs = backup.directory.last_seen;
         let clone = ClonedNode {
             original: backup.id,
             witnesses: self.cluster.node_ids().collect(),
@@ -286,7 +289,7 @@ impl Simulation {
         self.health.copies.clones = clones;
     }
 
-    /// Handshakes with each witness. Returns whether the clone keeps running.
+    /// Performs a handshake with each peer that can detect the clone. Returns whether the clone keeps running.
     fn dial_from_clone(&self, clone: &Node, witnesses: &[NodeId]) -> Result<bool, String> {
         let machines = &self.cluster.machines;
         let map = self.cluster.newest_map();
@@ -297,7 +300,7 @@ impl Simulation {
             return Ok(false);
         }
         let witnesses = machines.iter().filter(|machine| {
-            let sightings = &machine.directory.synced_sightings;
+            let sightings = &machine.directory.synced_last_seen;
             sightings.contains_key(&clone.id())
                 && machine.id.is_some_and(|id| witnesses.contains(&id))
         });
@@ -308,6 +311,6 @@ impl Simulation {
                 return Err(format!("got the verdict {verdict:?} from {id}"));
             }
         }
-        Ok(clone.expulsion().is_none())
+        Ok(clone.fatal_verdict().is_none())
     }
 }

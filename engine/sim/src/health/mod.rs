@@ -1,13 +1,13 @@
-//! Grey failures and node replacement (ring rules 16 to 19): the faults, the server's part in each rule, and the checks.
-//! The demo does not link this module.
+//! Grey failures (stalled disks, late writes, copied directories) and node replacement, which are ring rules 16 to 19: the
+//! faults, stand-ins for the server's code, and the checks. The demo does not link this module.
 
 mod admission;
 mod copies;
 mod replacement;
 mod stalls;
 
+use super::output::Node;
 use super::simulation::Simulation;
-use super::wire::Node;
 pub(super) use admission::{Connections, DIAL_INTERVAL_US};
 use copies::DirectoryCopies;
 use replacement::Replacements;
@@ -37,14 +37,14 @@ impl Simulation {
         if members.all(|machine| machine.node.as_ref().is_some_and(supports_deadlines)) {
             (self.health.deadlines_since_us).get_or_insert(self.cluster.now_us);
         }
-        self.save_sightings();
+        self.save_last_seen();
         self.check_verdicts();
         self.check_replacements();
         self.poll_copies();
         self.check_progress();
     }
 
-    /// Whether no member is being replaced, and no rollback is still to be noticed by the other machines.
+    /// Whether no member is being replaced, and all other machines have detected any rollback of a data directory.
     pub(super) fn is_repaired(&self) -> bool {
         self.health.copies.restored.is_none() && !self.is_replacing()
     }

@@ -10,7 +10,7 @@ use trilith_store::storage::faulty::CrashMode;
 
 /// The value of `replace-after` during its fault. Members that other faults keep down for longer are replaced too.
 const REPLACE_AFTER_MS: u64 = 2_000;
-/// The time for which a new node waits before it replaces an unresponsive member.
+/// The time for which a new node waits for an unresponsive member before replacing it.
 const REPLACE_DELAY_MS: u64 = 10_000;
 
 /// The state of the `wipe` and `replace-after` faults in one run.
@@ -28,7 +28,7 @@ impl Replacements {
         self.after_ms = 0;
     }
 
-    /// The time that may still pass before the cluster can start to repair itself.
+    /// The maximum delay before the replacement of a wiped member can begin; 0 if there is none.
     pub(crate) fn delay_ms(&self) -> u64 {
         self.wiped.map_or(0, |_| REPLACE_DELAY_MS)
     }
@@ -44,7 +44,7 @@ impl Simulation {
             return None;
         }
         self.empty_disk(index, fault.duration_ms);
-        self.cluster.machines[index].replaces = true;
+        self.cluster.machines[index].replaces_predecessor = true;
         self.health.replacements.wiped = Some((index, old));
         Some(Undo::Nothing)
     }
@@ -85,7 +85,7 @@ impl Simulation {
         let Some((index, old)) = self.health.replacements.wiped.take_if(is_ready) else {
             return;
         };
-        // A replica that is down may be the only one with a configuration change.
+        // Check only if all machines are up: one that is down may have the only copy of a configuration change.
         let mut machines = self.cluster.machines.iter();
         let are_all_up = machines.all(|machine| machine.node.is_some() || machine.is_removed);
         let has_vote = |&range: &_| {

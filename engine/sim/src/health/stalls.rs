@@ -41,7 +41,7 @@ impl Simulation {
     /// Makes some or all operations of a machine's disk hang.
     pub(crate) fn stall(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
         let machine = &self.cluster.machines[index];
-        if machine.node.is_none() || self.operator.failing.contains(&index) {
+        if machine.node.is_none() || self.operator.failing_disks.contains(&index) {
             return None;
         }
         let syncs = When::kind(OpKind::SettleSynced);
@@ -51,7 +51,7 @@ impl Simulation {
             2 => (When::kind(OpKind::Read), true),
             _ => (When::any(), true),
         };
-        // A read from the page cache cannot hang.
+        // To stall reads, bypass the simulated page cache, because a cached read cannot hang.
         machine.disk.set_cold_reads(stalls_reads);
         let plan = Plan::new().always(stalled_ops, DiskFault::Hold);
         machine.disk.set_plan(plan);
@@ -60,7 +60,7 @@ impl Simulation {
 
     /// While exactly one machine is stalled or frozen, checks that every probed range accepts writes through the others.
     pub(super) fn check_progress(&mut self) {
-        let (now_ms, fault_count) = (self.cluster.now_ms(), self.injected.values().sum());
+        let (now_ms, fault_count) = (self.cluster.now_ms(), self.fault_counts.values().sum());
         let period = self.health.progress.period.take();
         let Some(machine) = self.sole_faulty_machine() else {
             return;

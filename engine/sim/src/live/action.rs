@@ -97,7 +97,7 @@ named_enum! {
     /// The key distribution of a load.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub enum Pattern {
-        /// `uniform`: all keys are equally likely.
+        /// `uniform_key`: all keys are equally likely.
         #[default]
         Uniform => "uniform",
         /// `hot`: half of the requests use the first key, and the rest are uniform.
@@ -166,7 +166,11 @@ impl fmt::Display for Action {
             Self::Add => f.write_str("add"),
             Self::Drain(node) => write!(f, "drain {node}"),
             Self::Quorum(quorum) => {
-                let (n, w, r) = (quorum.replicas(), quorum.acknowledge(), quorum.read());
+                let (n, w, r) = (
+                    quorum.replica_count(),
+                    quorum.write_quorum(),
+                    quorum.read_quorum(),
+                );
                 write!(f, "quorum {n} {w} {r}")
             }
         }

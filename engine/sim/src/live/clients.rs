@@ -17,7 +17,9 @@ use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::{Consistency, ImportResult, Service};
 use trilith_redis::command::table::{Group, find};
-use trilith_redis::command::{Command, Expiry, Parsed, Reply, Session, parse, parse_database};
+use trilith_redis::command::{
+    Command, Expiry, Parsed, Reply, SessionCommand, parse, parse_database,
+};
 use trilith_store::random::Random;
 use trilith_store::task::Task;
 use trilith_store::{Error, Result};
@@ -38,8 +40,8 @@ const READ_INTERRUPTED: Reply = Reply::error("BROKEN connection lost before the 
 const WRITE_INTERRUPTED: Reply =
     Reply::error("UNKNOWN connection lost; the write may or may not take effect");
 
-/// The service of a node without Lua. A leader that has no service also rejects forwarded writes that may be large, such
-/// as COPY and LREM.
+/// A [`Service`] that rejects all scripts, for a node without Lua. It is needed because a leader without any service also
+/// rejects forwarded writes that may be large, such as COPY and LREM.
 pub(super) struct NoScripts;
 
 impl Service for NoScripts {
@@ -116,7 +118,7 @@ fn is_scripting_command(name: &[u8]) -> bool {
 }
 
 /// Converts the error reply to an invalid command into an [`Error`].
-fn rejection(reply: Reply) -> Error {
+fn to_error(reply: Reply) -> Error {
     match reply {
         Reply::Error(text) => invalid("sending a command", text),
         other => invalid("sending a command", format!("{other:?}")),
@@ -131,18 +133,18 @@ impl Ring {
         args: &[Bytes],
         consistency: Consistency,
     ) -> Result<u64> {
-        match parse(&mut args.to_vec()).map_err(rejection)? {
+        match parse(&mut args.to_vec()).map_err(to_error)? {
             Parsed::Store(command) => {
                 let command = command.in_database(self.clients.database);
                 Ok(self.send_request(index, command, consistency, true))
             }
-            Parsed::Session(Session::Select) => {
-                self.clients.database = parse_database(&args[1]).map_err(rejection)?;
+            Parsed::Session(SessionCommand::Select) => {
+                self.clients.database = parse_database(&args[1]).map_err(to_error)?;
                 let request = self.create_request(index, false, None, true);
                 Ok(self.complete_request(request, Some(Reply::OK)))
             }
-            Parsed::Session(_) if is_scripting_command(&args[0]) => Err(rejection(NO_SCRIPTS)),
-            Parsed::Session(_) => Err(rejection(Reply::error(
+            Parsed::Session(_) if is_scripting_command(&args[0]) => Err(to_error(NO_SCRIPTS)),
+            Parsed::Session(_) => Err(to_error(Reply::error(
                 "this command needs a server connection and is not available in the simulated cluster",
             ))),
         }
@@ -205,7 +207,7 @@ impl Ring {
     }
 
     pub(super) fn receive_reply(&mut self, id: u64, reply: Reply) {
-        if let Some(request) = self.clients.requests.open.remove(&id) {
+        if let Some(request) = self.clients.requests.in_flight.remove(&id) {
             self.complete_request(request, Some(reply));
         }
     }
@@ -315,7 +317,7 @@ impl Ring {
         let next = ScheduledEvent::Load(serial);
         self.cluster.schedule_after(next_us.max(1), next);
         let running = self.cluster.indexes(|machine| machine.accepts_clients());
-        if running.is_empty() || self.clients.requests.open.len() >= MAX_OPEN_REQUESTS {
+        if running.is_empty() || self.clients.requests.in_flight.len() >= MAX_OPEN_REQUESTS {
             return;
         }
         let index = running[self.clients.random.index(running.len())];

@@ -143,15 +143,19 @@ pub(super) fn row_of(
         Event::Applied { upto } => (Kind::Applied, upto.term, upto.index),
         Event::Truncated { from } => (Kind::Truncated, 0, from),
         Event::Confirmed { index, .. } => (Kind::Confirmed, 0, index),
-        Event::Configured { at, .. } => (Kind::Configured, 0, at),
+        Event::ConfigChanged { at, .. } => (Kind::Configured, 0, at),
         Event::SnapshotStarted { at, .. } => (Kind::SnapshotStarted, at.term, at.index),
         Event::SnapshotInstalled { at } => (Kind::SnapshotInstalled, at.term, at.index),
-        Event::Amnesiac => (Kind::Amnesiac, 0, 0),
-        Event::Remembered => (Kind::AmnesiaEnded, 0, 0),
-        Event::Diverged { behind, .. } => (Kind::Diverged, behind.term, behind.index),
-        Event::Recovered { behind } => (Kind::Recovered, behind.term, behind.index),
+        Event::LossFlagSet => (Kind::Amnesiac, 0, 0),
+        Event::LossFlagCleared => (Kind::AmnesiaEnded, 0, 0),
+        Event::Diverged { last_common, .. } => {
+            (Kind::Diverged, last_common.term, last_common.index)
+        }
+        Event::Recovered { last: last_common } => {
+            (Kind::Recovered, last_common.term, last_common.index)
+        }
         Event::Mismatch { at, .. } => (Kind::Mismatch, 0, at),
-        Event::Undecided { at } => (Kind::ScrubUndecided, 0, at),
+        Event::ScrubInconclusive { at } => (Kind::ScrubUndecided, 0, at),
         Event::Destroyed => (Kind::Destroyed, 0, 0),
     };
     let mut row = Row {

@@ -73,20 +73,20 @@ impl Ring {
         Ok(request_id)
     }
 
-    /// Returns a warning to show before an action that may void the guarantees of N, W and R, or `None` if it is safe.
+    /// Returns a warning to show before an action that may exceed the fault tolerance of N, W and R; `None` if it is safe.
     pub fn risk_of(&self, action: &Action) -> Option<String> {
         let Action::Wipe(number) = *action else {
             return None;
         };
         self.index(number).ok()?;
-        let led = self.leaderships.led_by(number);
+        let led = self.leaderships.leader_count(number);
         if !self.is_healthy() {
             return Some(
                 "another node or disk is unavailable: ranges that depend on this node for a majority will have no \
                  leader, and acknowledged writes may be lost".into(),
             );
         }
-        if self.quorum.acknowledge() < 2 && led > 0 {
+        if self.quorum.write_quorum() < 2 && led > 0 {
             return Some(format!(
                 "W is 1 and this node leads {led} ranges: acknowledged writes that have not been replicated yet will \
                  be lost with its disk"
@@ -267,7 +267,7 @@ impl Ring {
     }
 
     /// Counts the machines that are neither draining nor removed.
-    pub(super) fn members(&self) -> usize {
+    pub(super) fn member_count(&self) -> usize {
         let is_member = |machine: &&Machine| !machine.is_removed && !machine.is_draining;
         self.cluster.machines.iter().filter(is_member).count()
     }
@@ -281,8 +281,8 @@ impl Ring {
         if machine.is_draining {
             return reject(format!("node {node} is already draining"));
         }
-        let n = usize::from(self.quorum.replicas());
-        if self.members() <= n {
+        let n = usize::from(self.quorum.replica_count());
+        if self.member_count() <= n {
             return reject(format!(
                 "cannot drain node {node}: replication factor {n} needs at least {n} nodes"
             ));
@@ -293,7 +293,7 @@ impl Ring {
     }
 
     fn set_quorum(&mut self, quorum: Quorum) -> Result<()> {
-        let (n, members) = (usize::from(quorum.replicas()), self.members());
+        let (n, members) = (usize::from(quorum.replica_count()), self.member_count());
         if n > members {
             return reject(format!(
                 "replication factor {n} needs {n} nodes, but the cluster has {members}"

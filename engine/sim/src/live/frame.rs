@@ -28,7 +28,7 @@ impl Ring {
                 .take(MAX_SHOWN)
         };
         let leaderships = self.leaderships.all();
-        let requests = self.clients.requests.open.iter().take(MAX_SHOWN);
+        let requests = self.clients.requests.in_flight.iter().take(MAX_SHOWN);
         let mut frame = vec![
             LAYOUT_VERSION,
             self.cluster.now_us as f64 / 1e3,
@@ -40,12 +40,12 @@ impl Ring {
             counts.completed_reads as f64,
             counts.rejected as f64,
             counts.unknown as f64,
-            self.clients.requests.open.len() as f64,
-            f64::from(self.quorum.replicas()),
-            f64::from(self.quorum.acknowledge()),
-            f64::from(self.quorum.read()),
+            self.clients.requests.in_flight.len() as f64,
+            f64::from(self.quorum.replica_count()),
+            f64::from(self.quorum.write_quorum()),
+            f64::from(self.quorum.read_quorum()),
             self.events.count as f64,
-            self.leaderships.led_by(0) as f64,
+            self.leaderships.leader_count(0) as f64,
         ];
         self.add_nodes(&mut frame);
         let preferred = self.preferred_leaders();
@@ -90,8 +90,8 @@ impl Ring {
             frame.extend([
                 f64::from(machine.number),
                 f64::from(machine.state() as u8),
-                self.leaderships.led_by(machine.number) as f64,
-                self.leaderships.held_by(machine.number) as f64,
+                self.leaderships.leader_count(machine.number) as f64,
+                self.leaderships.replica_count(machine.number) as f64,
                 machine.skew_ms as f64,
                 stats.map_or(0.0, |stats| stats.memtable_bytes as f64),
                 stats.map_or(0.0, |stats| stats.stored_bytes() as f64),

@@ -5,10 +5,10 @@ use serde::Serialize;
 use super::action::NodeNumber;
 use super::options::invalid;
 use super::ring::Ring;
-use crate::wire::Node;
+use crate::output::Node;
 use trilith_cluster::ring::driver::RangeStatus;
 use trilith_cluster::ring::{NodeId, RangeId};
-use trilith_store::db::{MemtableAnatomy, TableAnatomy};
+use trilith_store::db::{MemtableInfo, TableInfo};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{FaultyStorage, Object, Result};
 
@@ -47,9 +47,9 @@ pub struct RunningView {
     /// The hash table in memory.
     pub hash_table: HashTableView,
     /// The active memtable.
-    pub memtable: MemtableAnatomy,
+    pub memtable: MemtableInfo,
     /// The immutable memtables that await a flush, newest first.
-    pub frozen: Vec<MemtableAnatomy>,
+    pub frozen: Vec<MemtableInfo>,
     /// The SSTables, by level.
     pub levels: Vec<Vec<TableView>>,
     /// Bytes in the block cache.
@@ -81,7 +81,7 @@ pub struct RunningView {
 pub struct ReplicaView {
     /// The range id; 4294967295 is the meta range.
     pub range: RangeId,
-    /// `master` (the leader), `voter`, `learner`, `candidate` or `void`.
+    /// `master` (the leader), `voter`, `learner`, `candidate` or `void` (its state has diverged from the leader's log).
     pub role: String,
     /// The machine number of the leader known to this replica; 0 for none.
     #[serde(rename = "master")]
@@ -235,7 +235,11 @@ impl Ring {
         let (faults, quorum) = (&self.network_faults, self.quorum);
         let pairs = |by_node: &SortedMap<NodeNumber, u32>| by_node.clone().into_iter().collect();
         RingSettings {
-            quorum: [quorum.replicas(), quorum.acknowledge(), quorum.read()],
+            quorum: [
+                quorum.replica_count(),
+                quorum.write_quorum(),
+                quorum.read_quorum(),
+            ],
             load: (
                 load.per_s,
                 load.keys,
@@ -258,7 +262,7 @@ impl Ring {
         disk: &FaultyStorage,
     ) -> RunningView {
         let (view, stats, db) = (node.view(), node.stats(), node.store().db());
-        let anatomy = db.anatomy();
+        let layout = db.layout();
         let size_of = |segment: u64| {
             let is_segment = |(object, _): &&(Object, u64)| *object == Object::Segment(segment);
             let found = objects.iter().find(is_segment);
@@ -274,7 +278,7 @@ impl Ring {
             ranges: node.ranges().iter().map(replica_view).collect(),
             keys: node.store().dbsize(),
             log: LogView {
-                segments: (anatomy.segments.iter())
+                segments: (layout.segments.iter())
                     .map(|&segment| (segment, size_of(segment)))
                     .collect(),
                 appended_bytes: store.log_bytes,
@@ -289,9 +293,9 @@ impl Ring {
                 evicted: memory.evicted,
                 cold_reads: store.cold_reads,
             },
-            memtable: anatomy.active,
-            frozen: anatomy.frozen,
-            levels: (anatomy.levels.into_iter())
+            memtable: layout.active,
+            frozen: layout.frozen,
+            levels: (layout.levels.into_iter())
                 .map(|tables| tables.into_iter().map(table_view).collect())
                 .collect(),
             cache_bytes: store.cache.bytes,
@@ -349,7 +353,7 @@ fn aof_tail(objects: &[(Object, u64)], disk: &FaultyStorage) -> String {
     String::from_utf8_lossy(tail).into_owned()
 }
 
-fn table_view(table: TableAnatomy) -> TableView {
+fn table_view(table: TableInfo) -> TableView {
     // An internal key is the range, a byte for the kind of record, and the key.
     let key = |internal: &[u8]| match internal {
         [high, low, _, key @ ..] => (

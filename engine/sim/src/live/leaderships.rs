@@ -17,7 +17,7 @@ pub(super) struct Leadership {
     pub(super) replica_mask: u64,
     /// The index of the first entry of `term`.
     term_start: Index,
-    configured_at: Index,
+    config_index: Index,
 }
 
 /// The [`Leadership`] of every range, with the meta range last.
@@ -67,14 +67,14 @@ impl Leaderships {
                 leadership.term_start = last.index + 1;
             }
             Event::SteppedDown { .. } if leadership.leader == node => leadership.leader = 0,
-            Event::Configured {
+            Event::ConfigChanged {
                 at,
                 voters,
                 outgoing,
                 learners,
-            } if *at >= leadership.configured_at => {
+            } if *at >= leadership.config_index => {
                 let all = voters.iter().chain(outgoing).chain(learners);
-                leadership.configured_at = *at;
+                leadership.config_index = *at;
                 leadership.replica_mask = mask_of(all.copied(), number_of);
             }
             _ => {}
@@ -104,12 +104,12 @@ impl Leaderships {
     }
 
     /// Counts the ranges that a machine leads.
-    pub(super) fn led_by(&self, node: NodeNumber) -> usize {
+    pub(super) fn leader_count(&self, node: NodeNumber) -> usize {
         self.all.iter().filter(|range| range.leader == node).count()
     }
 
     /// Counts the ranges of which a machine has a replica.
-    pub(super) fn held_by(&self, node: NodeNumber) -> usize {
+    pub(super) fn replica_count(&self, node: NodeNumber) -> usize {
         let is_held = |range: &&Leadership| range.replica_mask >> (node - 1) & 1 == 1;
         self.all.iter().filter(is_held).count()
     }

@@ -23,7 +23,7 @@ impl Ring {
         let Some(map) = cluster.newest_map() else {
             return;
         };
-        let is_in_place = self.is_in_place();
+        let is_in_place = self.is_fully_placed();
         for index in draining {
             let machine = &self.cluster.machines[index];
             let Some(id) = machine.id else { continue };
@@ -40,7 +40,7 @@ impl Ring {
     }
 
     /// Whether the running nodes report that every range has a leader and is placed as the cluster map specifies.
-    pub fn is_in_place(&self) -> bool {
+    pub fn is_fully_placed(&self) -> bool {
         let mut led = 0;
         for node in self.cluster.nodes() {
             let progress = node.view().progress;
@@ -52,12 +52,12 @@ impl Ring {
         led == RANGES
     }
 
-    /// Whether every machine is running, no change to the cluster map is pending, and every range is in place.
+    /// Whether every machine is running, no change to the cluster map is pending, and every range is correctly placed.
     pub fn is_healthy(&self) -> bool {
         let is_up = |machine: &Machine| {
             machine.is_removed || matches!(machine.state(), State::Running | State::Draining)
         };
-        let members = self.members();
+        let members = self.member_count();
         let map_is_current = self.cluster.newest_map().is_some_and(|map| {
             let active = map.members.keys().filter(|&&node| !map.is_draining(node));
             active.count() == members
@@ -65,6 +65,6 @@ impl Ring {
         self.cluster.machines.iter().all(is_up)
             && self.cluster.proposals.len() == 0
             && map_is_current
-            && self.is_in_place()
+            && self.is_fully_placed()
     }
 }

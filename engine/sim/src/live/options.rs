@@ -61,7 +61,7 @@ pub(super) fn invalid(context: &'static str, detail: impl Into<String>) -> Error
 }
 
 impl RingOptions {
-    pub(super) fn driver(&self) -> DriverOptions {
+    pub(super) fn driver_options(&self) -> DriverOptions {
         let mut store = db::Options {
             sync: self.sync,
             memory_bytes: self.memory_bytes as usize,
@@ -94,7 +94,7 @@ impl RingOptions {
                 self.nodes
             ));
         }
-        let n = u32::from(self.quorum.replicas());
+        let n = u32::from(self.quorum.replica_count());
         if n > self.nodes {
             return reject(format!(
                 "replication factor {n} needs {n} nodes, got {}",

@@ -137,7 +137,7 @@ fn index_of(message: &Message) -> Index {
             last.map_or(append.prev.index, |entry| entry.index)
         }
         Body::Report(report) => report.stored,
-        Body::SnapshotPart(chunk) => chunk.head.at.index,
+        Body::SnapshotPart(part) => part.head.at.index,
         Body::ReadIndexResponse { index, .. } => index.unwrap_or(0),
         Body::Scrub { at }
         | Body::ScrubSpan { at, .. }
@@ -257,11 +257,11 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("round", report.round.to_string()),
             ("missing", report.mismatch.is_some().to_string()),
         ],
-        Body::SnapshotPart(chunk) => vec![
-            ("at", chunk.head.at.to_string()),
-            ("number", chunk.number.to_string()),
-            ("bytes", chunk.bytes.len().to_string()),
-            ("last", chunk.last.to_string()),
+        Body::SnapshotPart(part) => vec![
+            ("at", part.head.at.to_string()),
+            ("number", part.number.to_string()),
+            ("bytes", part.bytes.len().to_string()),
+            ("last", part.last.to_string()),
         ],
         Body::PartStored { next, .. } => vec![("next", next.to_string())],
         Body::Committed { upto } => vec![("commit", upto.to_string())],
@@ -285,7 +285,7 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
 
 fn text_of(entry: &Entry) -> String {
     let content = match &entry.content {
-        Content::Empty => "no-op".to_owned(),
+        Content::NoOp => "no-op".to_owned(),
         Content::Command(payload) => command_of(payload),
         Content::Configuration(_) => "configuration change".to_owned(),
     };

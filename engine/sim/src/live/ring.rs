@@ -14,7 +14,7 @@ use super::script::Script;
 use super::traffic::Traffic;
 use crate::cluster::{Cluster, Controller, is_strong};
 use crate::invariants::Invariants;
-use crate::wire::Output;
+use crate::output::Output;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
 use trilith_redis::slot::RANGE_COUNT;
@@ -22,7 +22,7 @@ use trilith_store::Result;
 use trilith_store::sorted::SortedSet;
 
 /// The maximum time by which [`Ring::advance_to_event`] advances.
-const MAX_QUIET_US: u64 = 10_000_000;
+const MAX_ADVANCE_US: u64 = 10_000_000;
 
 pub(crate) enum ScheduledEvent {
     /// The packet with this id arrives.
@@ -39,7 +39,7 @@ pub struct Ring {
     pub(super) quorum: Quorum,
     /// Whether every quorum so far has ruled out lost writes and stale reads.
     pub(super) has_guarantees: bool,
-    /// The warning for the first action that went beyond the quorum's guarantees.
+    /// The warning for the first action that exceeded the quorum's fault tolerance.
     pub(super) accepted_risk: Option<String>,
     pub(super) cluster: Cluster<Self>,
     pub(super) network_faults: NetworkFaults,
@@ -60,7 +60,11 @@ impl Ring {
     /// `Invalid` if the options are invalid.
     pub fn open(options: RingOptions) -> Result<Self> {
         options.check()?;
-        let mut cluster = Cluster::new(options.seed, options.driver(), Invariants::new(false));
+        let mut cluster = Cluster::new(
+            options.seed,
+            options.driver_options(),
+            Invariants::new(false),
+        );
         let clients = Clients::new(cluster.random.fork());
         let map = cluster.bootstrap(options.nodes, options.quorum, RANGE_COUNT)?;
         for node in cluster.nodes() {
@@ -133,7 +137,7 @@ impl Ring {
 
     /// Advances until a row is added to the trace, by at most ten virtual seconds.
     pub fn advance_to_event(&mut self) {
-        let (before, until_us) = (self.events.count, self.cluster.now_us + MAX_QUIET_US);
+        let (before, until_us) = (self.events.count, self.cluster.now_us + MAX_ADVANCE_US);
         while self.events.count == before && self.cluster.now_us < until_us {
             let next_us = self.cluster.next_event_us().unwrap_or(until_us);
             self.run_until(next_us.min(until_us));

@@ -151,7 +151,7 @@ fn nodes_can_be_added_wiped_and_drained() {
 #[test]
 fn a_partitioned_leader_loses_acknowledged_writes_at_3_1_1() {
     let mut ring = ring("nodes=3 quorum=3,1,1 seed=5");
-    // By then the initial leaders have handed over to the preferred leaders.
+    // Wait until leadership has moved to the preferred leaders.
     ring.advance(4_000_000);
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
@@ -167,7 +167,7 @@ fn a_partitioned_leader_loses_acknowledged_writes_at_3_1_1() {
             (2_600, "heal"),
         ],
     );
-    // The old leader steps down, and later leads again. Until then, no replica's state is known to be authoritative.
+    // The old leader steps down, and is later re-elected. Lost writes can be checked only once it is established.
     ring.advance(1_000_000);
     await_healthy(&mut ring);
     let verdict = ring.check();
@@ -323,8 +323,8 @@ fn a_packet_in_flight_can_be_inspected() {
     assert!(packet.contains("SET user:001 Alex"), "{packet}");
 }
 
-/// The leader steps down because no follower has responded within the election timeout. It then gets the outcomes of the
-/// writes that it had appended from its successor.
+/// The leader steps down because no follower has responded within the election timeout. Its successor then reports the
+/// outcomes of the writes that the old leader had appended.
 #[test]
 fn pausing_followers_during_a_join_leaves_no_write_unknown() {
     let mut ring = ring("nodes=3 seed=12");

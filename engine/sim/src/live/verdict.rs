@@ -29,7 +29,7 @@ pub struct Verdict {
     /// Whether N, W and R have ruled out lost writes and stale reads throughout the run.
     #[serde(rename = "promises")]
     pub has_guarantees: bool,
-    /// The warning ([`Ring::risk_of`]) for the first action that went beyond the guarantees, if any.
+    /// The warning ([`Ring::risk_of`]) for the first action that exceeded the quorum's fault tolerance, if any.
     #[serde(rename = "paid")]
     pub accepted_risk: Option<String>,
     /// Whether no write was lost, no read was stale, and the history is linearizable.
@@ -61,7 +61,8 @@ pub struct Verdict {
     /// Descriptions of other violations.
     pub violations: Vec<String>,
     /// Slots excluded from the checks, because a command that the checkers do not model wrote to them.
-    pub left_out: u64,
+    #[serde(rename = "leftOut")]
+    pub excluded_slots: u64,
 }
 
 /// One lost write or one stale read.
@@ -83,7 +84,8 @@ pub struct Finding {
     /// The value that was written or read.
     pub value: String,
     /// For a stale read, the expected value. For a lost write, the key's current value.
-    pub instead: String,
+    #[serde(rename = "instead")]
+    pub other_value: String,
     /// A one-sentence description.
     pub text: String,
 }
@@ -127,12 +129,12 @@ impl Ring {
             completed_reads: counts.completed_reads,
             rejected: counts.rejected,
             unknown: counts.unknown,
-            open: self.clients.requests.open.len() as u64,
+            open: self.clients.requests.in_flight.len() as u64,
             violations: self.cluster.invariants.violations().to_vec(),
             ..Verdict::default()
         };
         for slot in self.recorder.slots.values() {
-            verdict.left_out += u64::from(slot.is_excluded);
+            verdict.excluded_slots += u64::from(slot.is_excluded);
             let findings = &slot.findings;
             let lost = findings.lost.values().chain(&findings.missing);
             verdict.lost += lost.clone().count() as u64;
@@ -203,7 +205,7 @@ fn established_leader<'a>(
         are_equal &= status.last == leader.last && status.applied == leader.last;
     }
     let quorum = Quorum::new(leader.n, leader.w, leader.r).ok()?;
-    let is_established = voters >= usize::from(quorum.confirm())
+    let is_established = voters >= usize::from(quorum.confirm_quorum())
         && leader.applied >= leaderships.term_start(leader.range, leader.term);
     is_established.then_some((machine, are_equal && voters == leader.voters.len()))
 }
@@ -257,15 +259,15 @@ fn lost_write(
     current: Option<&Option<Value>>,
 ) -> Finding {
     let mut finding = new_finding(slot, number, write.op, write.key);
-    finding.value = value_text(slot, write.wrote.as_ref());
-    finding.instead = value_text(slot, current.and_then(Option::as_ref));
-    let command = match write.wrote {
+    finding.value = value_text(slot, write.value.as_ref());
+    finding.other_value = value_text(slot, current.and_then(Option::as_ref));
+    let command = match write.value {
         Some(_) => format!("SET {} {}", finding.key, finding.value),
         None => format!("DEL {}", finding.key),
     };
     finding.text = format!(
         "{command} was acknowledged by node {} at {:.1} ms but is lost: {} now holds {}",
-        finding.node, finding.replied_ms, finding.key, finding.instead
+        finding.node, finding.replied_ms, finding.key, finding.other_value
     );
     finding
 }
@@ -274,14 +276,14 @@ fn stale_read(slot: &SlotHistory, number: u16, read: &durability::StaleRead) -> 
     let mut finding = new_finding(slot, number, read.op, read.key);
     finding.value = value_text(slot, read.observed.as_ref());
     let missed = slot.history.operations().get(read.missed);
-    finding.instead = missed.map_or_else(String::new, |missed| match &missed.op {
+    finding.other_value = missed.map_or_else(String::new, |missed| match &missed.op {
         Op::Set(_, value) => slot.values.text(*value),
         Op::Delete(_) => "nothing".to_owned(),
         _ => "a newer value that another client had read".to_owned(),
     });
     finding.text = format!(
         "GET {} on node {} at {:.1} ms is stale: it returned {}, but before the read began the key held {}",
-        finding.key, finding.node, finding.replied_ms, finding.value, finding.instead
+        finding.key, finding.node, finding.replied_ms, finding.value, finding.other_value
     );
     finding
 }

@@ -46,7 +46,7 @@ fn scripts_are_atomic_in_a_cluster_and_across_the_ranges_of_one_node() {
                 locks: 8,
                 ..setup(seed, quorum, &faults)
             });
-            assert!(report.locked > 10, "{report:#?}");
+            assert!(report.lock_acquisitions > 10, "{report:#?}");
         }
     }
 }

@@ -53,9 +53,9 @@ fn clocks_step_while_nodes_crash_and_the_network_fails() {
 #[test]
 fn each_clock_mutation_is_detected() {
     for (mutation, fault) in [
-        ("ignore-clock-steps", "Overdue"),
-        ("follow-own-clock", "Vanished"),
-        ("step-back-unswept", "AliveAgain"),
+        ("ignore-clock-steps", "ExpiredLate"),
+        ("follow-own-clock", "ExpiredEarly"),
+        ("step-back-unswept", "Resurrected"),
     ] {
         let is_detected = |seed| {
             let report = run(Setup {

@@ -54,7 +54,11 @@ fn a_fifth_node_takes_a_fifth_of_the_replicas_without_failed_requests() {
     let report = assert_guarantees(growth_setup(1, &[]));
     let join = phase(&report, "join: 4 to 5");
     assert!((join.share - 0.2).abs() <= 0.01, "{join:#?}");
-    assert_eq!((join.begun, join.failed), (join.moved, 0), "{join:#?}");
+    assert_eq!(
+        (join.created_replicas, join.failed),
+        (join.moved, 0),
+        "{join:#?}"
+    );
     assert!(join.naive_share > join.share, "{join:#?}");
 }
 
@@ -63,7 +67,11 @@ fn draining_a_node_fails_no_request() {
     let report = run(growth_setup(2, &[]));
     let drain = phase(&report, "drain: 5 to 4");
     assert!((drain.share - 0.2).abs() <= 0.01, "{drain:#?}");
-    assert_eq!((drain.begun, drain.failed), (drain.moved, 0), "{drain:#?}");
+    assert_eq!(
+        (drain.created_replicas, drain.failed),
+        (drain.moved, 0),
+        "{drain:#?}"
+    );
 }
 
 #[test]
@@ -109,12 +117,12 @@ fn nothing_moves_while_moving_is_paused() {
         ..MoveSettings::default()
     };
     propose(&mut simulation, paused);
-    while !(simulation.cluster.newest_map()).is_some_and(|map| map.moving.paused) {
+    while !(simulation.cluster.newest_map()).is_some_and(|map| map.rebalancing.paused) {
         simulation.run_for(50);
     }
-    // By then every node has the cluster map that pauses moves.
+    // Wait until every node has the cluster map that pauses moves.
     simulation.run_for(2_000);
-    let moved = |simulation: &Simulation| (simulation.created_replicas, simulation.moved_bytes);
+    let moved = |simulation: &Simulation| (simulation.created_replicas, simulation.snapshot_bytes);
     let before = moved(&simulation);
     simulation.run_for(3_000);
     assert_eq!(moved(&simulation), before);
@@ -138,16 +146,16 @@ fn snapshots_obey_the_rate_limit_in_the_cluster_map() {
     simulation.run_for(6_000);
     // Without the limit, the moves take two or three seconds.
     assert!(simulation.check_all_placed().is_err());
-    let sent = simulation.moved_bytes;
+    let sent = simulation.snapshot_bytes;
     simulation.run_for(6_000);
-    let later = simulation.moved_bytes - sent;
+    let later = simulation.snapshot_bytes - sent;
     let limit = 5 * 6 * 50 + MAX_BURST_BYTES;
     assert!(later <= limit, "{later} bytes in six seconds");
     propose(&mut simulation, MoveSettings::default());
     assert_clean(&run_to_end(simulation));
 }
 
-/// The maximum bytes of snapshot parts that are read while the rate limiter's bucket drains.
+/// The allowance for the rate limiter's initial burst, in bytes of snapshot parts.
 const MAX_BURST_BYTES: u64 = 5 * 1024;
 
 #[test]

@@ -96,7 +96,7 @@ fn writes_continue_while_one_disk_is_stalled() {
         let mut simulation = Simulation::new(stall(seed));
         simulation.run_to(7_400);
         let cluster = &simulation.cluster;
-        let is_stalled = cluster.nodes().any(|node| node.stall().is_some());
+        let is_stalled = cluster.nodes().any(|node| node.stall_error().is_some());
         assert!(is_stalled, "seed {seed}");
         assert!(simulation.health.progress.checked_ms > 5_000, "seed {seed}");
         assert_clean(&simulation.finish());
@@ -146,8 +146,8 @@ fn a_wal_tail_lost_to_bit_rot_is_detected_as_a_rollback() {
     assert_eq!(simulation.finish().violations, [""; 0]);
 }
 
-/// Regression: the replica elected itself again, in a term that the range had used since, and its followers mistook its log
-/// for their own.
+/// Regression: the rolled-back replica elected itself in a term that the range had already used, and its followers assumed
+/// that its log matched theirs.
 #[test]
 fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
     let mut simulation = Simulation::new(Setup {
@@ -160,7 +160,7 @@ fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
     });
     simulation.run_to(1_000);
     let machine = &simulation.cluster.machines[0];
-    let disk = machine.disk.survivor(CrashMode::ProcessKilled);
+    let disk = machine.disk.after_crash(CrashMode::ProcessKilled);
     let mut directory = machine.directory.copy();
     directory.map = simulation.cluster.newest_map();
     let voters = |simulation: &Simulation| {
@@ -179,14 +179,17 @@ fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
         simulation.cluster.machines[0].node.clone()
     });
     simulation.run_for(100);
-    assert_eq!(restored.unwrap().expulsion(), Some(&Verdict::RolledBack));
+    assert_eq!(
+        restored.unwrap().fatal_verdict(),
+        Some(&Verdict::RolledBack)
+    );
     assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
 }
 
-/// Regression: a witness without a sighting admitted a member's new process, and then read a report from the old one. From
-/// then on it ignored the new process's reports, so it had no clock by which to forward writes to it.
+/// Regression: a peer with no last seen state for a member admitted its new process, then got a late health report from the
+/// old one. It ignored the new process's reports from then on, and so lacked the clock reading needed to forward writes.
 #[test]
-fn a_late_report_does_not_displace_the_process_that_was_admitted() {
+fn a_late_report_from_an_old_process_is_ignored() {
     let mut simulation = Simulation::new(Setup {
         schedule: None,
         clients: 2,
@@ -206,14 +209,17 @@ fn a_late_report_does_not_displace_the_process_that_was_admitted() {
     simulation.cluster.machines[2].resume();
     simulation.dial();
     simulation.run_to(6_000);
-    let seen = witness.sightings().get(&member.id()).map(|seen| seen.run);
+    let seen = witness
+        .last_seen_runs()
+        .get(&member.id())
+        .map(|seen| seen.run);
     assert_eq!(seen, Some(member.claim().lineage.current()));
 }
 
-/// Regression: the witness mistook the copy's address for the member's, and would have admitted the copy once it had
-/// flagged its replicas.
+/// Regression: the peer mistook the clone's address for the member's, and would have admitted the clone as a rolled-back
+/// member.
 #[test]
-fn a_witness_without_a_map_does_not_mistake_a_clone_for_a_rollback() {
+fn a_peer_without_a_map_does_not_mistake_a_clone_for_a_rollback() {
     let mut simulation = Simulation::new(Setup {
         nodes: 5,
         clients: 2,
@@ -227,7 +233,7 @@ fn a_witness_without_a_map_does_not_mistake_a_clone_for_a_rollback() {
         simulation.run_until(simulation.cluster.now_us + Simulation::TICK_US);
     }
     let witness = simulation.cluster.machines[4].node.as_ref().unwrap();
-    assert!(witness.sightings().contains_key(&member));
+    assert!(witness.last_seen_runs().contains_key(&member));
     assert!(witness.view().map.is_none());
     let mut claim = Claim::default();
     claim.lineage.push(7, 0, false);

@@ -74,7 +74,7 @@ fn a_seed_determines_the_run() {
 #[test]
 fn warm_restarts_keep_the_guarantees_and_are_deterministic() {
     let warm = |seed, kinds: &[FaultKind], sync| Setup {
-        warm: true,
+        warm_restarts: true,
         sync,
         ..setup(seed, (3, 2, 2), kinds)
     };

@@ -53,7 +53,9 @@ fn a_client_retries_once_when_its_connection_breaks() {
         }
     }
     let failures = &simulation.clients.failures;
-    let broken = failures.iter().filter(|failure| failure.contains("Gone"));
+    let broken = failures
+        .iter()
+        .filter(|failure| failure.contains("Disconnected"));
     assert!(broken.count() > 5, "{failures:#?}");
     assert_clean(&simulation.finish());
 }
@@ -91,7 +93,7 @@ fn a_range_with_one_voter_counts_as_a_fault() {
     for now_ms in 5_000..8_000 {
         simulation.run_to(now_ms);
         let cluster = &simulation.cluster;
-        let is_replaced = cluster.nodes().count() == 3 && simulation.operator.dead.is_empty();
+        let is_replaced = cluster.nodes().count() == 3 && simulation.operator.dead_nodes.is_empty();
         let ranges = simulation.ranges().into_iter();
         let mut leaders = ranges.filter_map(|range| cluster.leader_of(range));
         if is_replaced && leaders.any(|leader| leader.configuration.voters.members.len() == 1) {
@@ -103,8 +105,8 @@ fn a_range_with_one_voter_counts_as_a_fault() {
     assert_clean(&simulation.finish());
 }
 
-/// A range's only voter had restarted and was not yet its leader, so the cluster appeared fully redundant and lost that
-/// disk.
+/// A range's only voter had restarted and was not yet its leader. The cluster appeared fully redundant, so the simulator
+/// wiped that voter's disk.
 #[test]
 fn a_sole_voter_that_is_not_the_leader_counts_as_a_fault() {
     let mut simulation = Simulation::new(Setup {
@@ -114,7 +116,7 @@ fn a_sole_voter_that_is_not_the_leader_counts_as_a_fault() {
     simulation.run_to(500);
     simulation.swap_disk(1, 3_000);
     simulation.run_to(3_400);
-    assert_eq!(simulation.operator.dead, []);
+    assert_eq!(simulation.operator.dead_nodes, []);
     for machine in [0, 2] {
         simulation.kill_and_restart(machine, CrashMode::ProcessKilled, 100);
     }
@@ -132,8 +134,8 @@ fn a_sole_voter_that_is_not_the_leader_counts_as_a_fault() {
     assert!(leaderless > 0);
 }
 
-/// The scrubber had detected a corrupt replica, but not yet notified it. The cluster appeared fully redundant and lost a
-/// second one.
+/// The scrubber had detected a corrupt replica, but not yet notified it. The cluster appeared fully redundant, so the
+/// simulator destroyed a second replica.
 #[test]
 fn a_corrupt_replica_counts_as_a_fault_until_it_is_replaced() {
     let mut not_notified = 0;

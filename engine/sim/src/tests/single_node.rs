@@ -1,4 +1,4 @@
-//! A cluster of one node, whose clients take the driver's local path.
+//! A cluster of one node, whose writes bypass the replica's state machine (the `Solo` log).
 
 use super::*;
 use crate::dispatch::execute_observed;
@@ -26,7 +26,7 @@ fn a_single_node_owns_its_ranges_and_replies_to_reads_at_once() {
         assert_eq!(poll_now(reading), Some(vec![Reply::Null]));
         assert_eq!(batched, 0, "{mode}");
 
-        // A replica's state machine sees the entries from the local path only when it reclaims its range.
+        // The replica's last index lags behind the store's, because it learns of `Solo` entries only when it takes over.
         let is_local = |range| {
             let applied = node.store().ranges().applied(range).unwrap().0;
             node.inspect(range, |replica| replica.last().index < applied.index) == Some(true)

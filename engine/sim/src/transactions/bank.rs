@@ -1,7 +1,7 @@
 //! Transfers between accounts, and audits of their total. Accounts start empty and may be overdrawn, so the total is
 //! always zero.
 //!
-//! Unlike lists, balances return to earlier values, which WATCH has to notice too.
+//! Unlike lists, balances can return to earlier values (the ABA problem), which WATCH must also detect.
 
 use parking_lot::Mutex;
 
@@ -19,11 +19,11 @@ const MAX_PIPELINE: u64 = 3;
 /// The changes to two accounts' balances.
 type Transfer = [(usize, i64); 2];
 
-/// Accounts that one transaction may combine.
+/// A set of accounts that may be accessed in one transaction.
 pub(super) struct Bank {
     accounts: [String; ACCOUNTS],
     /// The lowest and highest balance of each account that the outcomes of the transfers allow.
-    bounds: [(i64, i64); ACCOUNTS],
+    balance_ranges: [(i64, i64); ACCOUNTS],
     pub(super) audits: u64,
     /// The first audit that found a wrong total.
     failed_audit: Option<String>,
@@ -50,7 +50,7 @@ impl Bank {
     pub(super) fn new(names: &KeyNames) -> Self {
         Self {
             accounts: std::array::from_fn(|account| names.key("account", account)),
-            bounds: [(0, 0); ACCOUNTS],
+            balance_ranges: [(0, 0); ACCOUNTS],
             audits: 0,
             failed_audit: None,
         }
@@ -74,14 +74,14 @@ impl Bank {
     /// Records a transfer before it is sent, because the client's process may end before the reply.
     fn begin(&mut self, transfer: Transfer) {
         for (account, amount) in transfer {
-            let (low, high) = &mut self.bounds[account];
+            let (low, high) = &mut self.balance_ranges[account];
             (*low, *high) = (*low + amount.min(0), *high + amount.max(0));
         }
     }
 
     fn finish(&mut self, transfer: Transfer, outcome: &Outcome) {
         for (account, amount) in transfer {
-            let (low, high) = &mut self.bounds[account];
+            let (low, high) = &mut self.balance_ranges[account];
             (*low, *high) = match outcome {
                 Outcome::Committed(_) => (*low + amount.max(0), *high + amount.min(0)),
                 Outcome::Unknown => (*low, *high),
@@ -113,7 +113,9 @@ impl Bank {
         let balances = balances_in(&Reply::Array(replies));
         self.audit(&balances, "the final state");
         let mut violations = Vec::from_iter(self.failed_audit.take());
-        for ((name, balance), (low, high)) in self.accounts.iter().zip(balances).zip(self.bounds) {
+        for ((name, balance), (low, high)) in
+            self.accounts.iter().zip(balances).zip(self.balance_ranges)
+        {
             if has_guarantees && !(low..=high).contains(&balance) {
                 violations.push(format!(
                     "wrong balance: {name} ends with {balance}, but its transfers allow only {low} to {high}"
@@ -126,7 +128,7 @@ impl Bank {
 
 /// Runs one connection: a transaction with watches, or a pipeline of transfers and audits.
 pub(super) async fn run(bank: &Mutex<Bank>, client: &mut Client) {
-    if client.trusts_reads && client.random.below(3) == 0 {
+    if client.has_strong_reads && client.random.below(3) == 0 {
         match client.random.coin_flip() {
             true => transfer_watched(bank, client).await,
             false => audit_watched(bank, client).await,

@@ -18,7 +18,7 @@ const MAX_PAUSE_US: u64 = 3_000;
 
 /// The request counts and unexpected replies of all transaction clients.
 #[derive(Default)]
-pub(super) struct Tally {
+pub(super) struct ClientStats {
     pub(super) counts: TransactionCounts,
     /// Requests that got an error reply.
     pub(super) failed: u64,
@@ -31,12 +31,12 @@ pub(super) struct Client {
     pub(super) connection: Connection,
     pub(super) process: TestRuntime,
     pub(super) random: Random,
-    pub(super) tally: Arc<Mutex<Tally>>,
+    pub(super) stats: Arc<Mutex<ClientStats>>,
     pub(super) machine: u32,
     pub(super) sends_scripts: bool,
     /// Whether the keys read since WATCH are guaranteed to be unchanged when EXEC commits. Reads that may be stale give no
     /// such guarantee.
-    pub(super) trusts_reads: bool,
+    pub(super) has_strong_reads: bool,
     pub(super) is_watching: bool,
 }
 
@@ -92,9 +92,9 @@ impl Client {
             last_indexes.push(pipeline.len() - 1);
         }
         // The requests remain counted as unknown if the process ends before it replies.
-        self.tally.lock().counts.unknown += requests.len() as u64;
+        self.stats.lock().counts.unknown += requests.len() as u64;
         let replies = self.connection.serve(pipeline).await;
-        let mut tally = self.tally.lock();
+        let mut tally = self.stats.lock();
         tally.counts.unknown -= requests.len() as u64;
         let mut outcomes = Vec::new();
         for (request, index) in requests.iter().zip(last_indexes) {

@@ -22,7 +22,7 @@ const MAX_APPENDS: u32 = 24;
 const MAX_ACCESSES: u64 = 5;
 const MAX_PIPELINE: u64 = 4;
 
-/// Lists that one transaction may combine, and their history.
+/// A set of lists that may be accessed in one transaction, and their history.
 pub(super) struct Lists {
     names: KeyNames,
     /// The keys in use, each with the number of appends generated for it.
@@ -33,14 +33,14 @@ pub(super) struct Lists {
 }
 
 /// A transaction that is about to be sent. Its reads have no results yet.
-struct Draft {
+struct PlannedTransaction {
     method: Method,
     accesses: Vec<Access>,
     /// Earlier reads of watched keys, which must still hold at commit.
     watched_reads: Vec<Access>,
 }
 
-impl Draft {
+impl PlannedTransaction {
     fn new(method: Method, accesses: Vec<Access>) -> Self {
         Self {
             method,
@@ -86,19 +86,19 @@ impl Lists {
         Access::Append(*key, self.last_element)
     }
 
-    fn random_draft(&mut self, method: Method, random: &mut Random) -> Draft {
+    fn random_transaction(&mut self, method: Method, random: &mut Random) -> PlannedTransaction {
         let len = match method {
             Method::Plain => 1,
             _ => 2 + random.below(MAX_ACCESSES - 1),
         };
-        // Read-only transactions are not logged, and so take another path.
+        // Make some transactions read-only: they are not logged, and so take a different code path.
         let may_append = random.below(4) > 0;
         let accesses =
             (0..len).map(|_| self.random_access(may_append && random.coin_flip(), random));
-        Draft::new(method, accesses.collect())
+        PlannedTransaction::new(method, accesses.collect())
     }
 
-    fn request(&self, draft: &Draft) -> Request {
+    fn request(&self, draft: &PlannedTransaction) -> Request {
         let accesses = || draft.accesses.iter();
         Request {
             method: draft.method,
@@ -108,7 +108,7 @@ impl Lists {
     }
 
     /// Records transactions before they are sent, because the client's process may end before the reply.
-    fn begin(&mut self, drafts: &[Draft], client: &Client) -> Range<TransactionId> {
+    fn begin(&mut self, drafts: &[PlannedTransaction], client: &Client) -> Range<TransactionId> {
         let first = self.history.len();
         for draft in drafts {
             let is_append = |access: &&Access| matches!(access, Access::Append(..));
@@ -119,7 +119,7 @@ impl Lists {
                 end_us: client.now_us(),
                 status: Status::Unknown,
                 accesses: draft.watched_reads.iter().chain(appends).cloned().collect(),
-                after: None,
+                predecessor: None,
             });
         }
         first..self.history.len()
@@ -138,12 +138,12 @@ impl Lists {
             end_us: now_us + 1,
             status: Status::Committed,
             accesses,
-            after: None,
+            predecessor: None,
         });
         serializable::check(&self.history)
     }
 
-    /// Describes the transactions that got an `UNKNOWN` reply, and follow a later one in the final state. Call this after
+    /// Describes the transactions that got an `UNKNOWN` reply and took effect after one that was sent later. Call this after
     /// [`final_checks`](Self::final_checks).
     pub(super) fn late_writes(&self, since_us: u64) -> Vec<String> {
         let (mut history, mut unknown_writes) = (History::new(), SortedMap::new());
@@ -162,7 +162,7 @@ impl Lists {
                 Access::Read(..) => None,
             });
             history.invoke(0, 0, Op::Multi(appends.collect()), transaction.start_us);
-            // A transaction whose process has ended got no reply.
+            // Skip transactions that got no reply because their process ended.
             if transaction.status == Status::Unknown && transaction.end_us > transaction.start_us {
                 replies.push((transaction.end_us, id));
                 unknown_writes.insert(id, UnknownCause::RepliedUnknown);
@@ -190,7 +190,7 @@ pub(super) async fn run(lists: &Mutex<Lists>, client: &mut Client) {
             0 => Method::Plain,
             _ => client.random_method(),
         };
-        lists.lock().random_draft(method, &mut client.random)
+        lists.lock().random_transaction(method, &mut client.random)
     };
     let drafts = (0..len).map(generate).collect();
     send(lists, client, drafts).await;
@@ -207,19 +207,30 @@ async fn run_watched(lists: &Mutex<Lists>, client: &mut Client) {
     let mut results = Vec::new();
     for read in reads {
         client.pause().await;
-        results.extend(send(lists, client, vec![Draft::new(Method::Plain, vec![read])]).await);
+        results.extend(
+            send(
+                lists,
+                client,
+                vec![PlannedTransaction::new(Method::Plain, vec![read])],
+            )
+            .await,
+        );
     }
     client.pause().await;
     let method = client.random_method();
-    let mut draft = lists.lock().random_draft(method, &mut client.random);
-    if client.trusts_reads {
+    let mut draft = lists.lock().random_transaction(method, &mut client.random);
+    if client.has_strong_reads {
         draft.watched_reads = results;
     }
     send(lists, client, vec![draft]).await;
 }
 
 /// Sends transactions as one pipeline, and records them. Returns the operations of the acknowledged ones.
-async fn send(lists: &Mutex<Lists>, client: &mut Client, drafts: Vec<Draft>) -> Vec<Access> {
+async fn send(
+    lists: &Mutex<Lists>,
+    client: &mut Client,
+    drafts: Vec<PlannedTransaction>,
+) -> Vec<Access> {
     let request = |draft| lists.lock().request(draft);
     let requests: Vec<Request> = drafts.iter().map(request).collect();
     let ids = lists.lock().begin(&drafts, client);
@@ -227,7 +238,7 @@ async fn send(lists: &Mutex<Lists>, client: &mut Client, drafts: Vec<Draft>) -> 
     let (mut lists, mut previous, mut acknowledged) = (lists.lock(), None, Vec::new());
     for ((id, mut draft), outcome) in ids.zip(drafts).zip(outcomes) {
         let transaction = &mut lists.history[id];
-        (transaction.end_us, transaction.after) = (client.now_us(), previous);
+        (transaction.end_us, transaction.predecessor) = (client.now_us(), previous);
         match outcome {
             Outcome::Committed(replies) => {
                 for (access, reply) in draft.accesses.iter_mut().zip(&replies) {

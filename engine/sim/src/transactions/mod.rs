@@ -1,7 +1,7 @@
 //! Clients that run multi-key transactions through real sessions, on any node: with MULTI, with WATCH, and as scripts.
 //!
 //! The keys form independent groups, each with [`lists`] and a [`bank`]. Connections arrive at random, whether or not
-//! earlier ones have ended, so a node that does not reply holds up no others.
+//! earlier ones have ended, so an unresponsive node does not delay the other connections.
 
 mod bank;
 mod client;
@@ -32,7 +32,7 @@ use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
 use bank::Bank;
-use client::{Client, Tally};
+use client::{Client, ClientStats};
 use lists::Lists;
 use session::Connection;
 
@@ -78,7 +78,7 @@ pub(super) struct Transactions {
     hubs: SortedMap<usize, Arc<Hub>>,
     /// The clock of the hubs.
     now_us: Arc<AtomicU64>,
-    tally: Arc<Mutex<Tally>>,
+    stats: Arc<Mutex<ClientStats>>,
     random: Random,
     has_guarantees: bool,
     has_all_ranges: bool,
@@ -108,7 +108,7 @@ impl Transactions {
             groups: (0..usize::from(setup.transactions)).map(group).collect(),
             hubs: SortedMap::new(),
             now_us: Arc::default(),
-            tally: Arc::default(),
+            stats: Arc::default(),
             random: Random::new(setup.seed ^ 0x7a5c),
             has_guarantees: setup.has_guarantees(),
             has_all_ranges,
@@ -130,7 +130,7 @@ impl Transactions {
 
     /// Returns the number of requests that got an error reply.
     pub(super) fn failed(&self) -> u64 {
-        self.tally.lock().failed
+        self.stats.lock().failed
     }
 
     pub(super) fn stop(&mut self) {
@@ -172,16 +172,16 @@ impl Transactions {
         };
         machine.spawn(|node| {
             let group = Arc::clone(group);
-            // A single node runs scripts only if all ranges of its mode exist.
+            // A single node runs scripts only if the simulation has created all ranges (256 in cluster mode).
             let members = node.view().map.as_ref().map(|map| map.members.len());
             let mut client = Client {
                 sends_scripts: self.has_all_ranges || members != Some(1),
                 connection: Connection::new(node, machine.process.clone(), Arc::clone(hub)),
                 process: machine.process.clone(),
                 random: self.random.fork(),
-                tally: Arc::clone(&self.tally),
+                stats: Arc::clone(&self.stats),
                 machine: machine.number,
-                trusts_reads: self.has_guarantees,
+                has_strong_reads: self.has_guarantees,
                 is_watching: false,
             };
             async move {
@@ -214,7 +214,7 @@ impl Transactions {
         cluster: &mut Cluster<Simulation>,
         deadlines_since_us: u64,
     ) -> TransactionCounts {
-        let tally = std::mem::take(&mut *self.tally.lock());
+        let tally = std::mem::take(&mut *self.stats.lock());
         let (mut counts, mut violations) = (tally.counts, tally.violations);
         let now_us = cluster.now_us;
         let mut read = |line: &str| {

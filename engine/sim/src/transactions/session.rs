@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 
 use crate::TestRuntime;
 use crate::dispatch;
+use crate::output::Node;
 use crate::scripts::from_args;
-use crate::wire::Node;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Command, Parsed, Reply, Session, parse};
+use trilith_redis::command::{Command, Parsed, Reply, SessionCommand, parse};
 use trilith_session::access::{Users, UsersStatus, default_user_rules};
 use trilith_session::clients::Origin;
 use trilith_session::pubsub::{EventClasses, KeyEvents};
@@ -123,7 +123,7 @@ impl Connection {
         }
         let command = match parse(args) {
             Ok(Parsed::Store(command)) => Ok(command),
-            Ok(Parsed::Session(Session::Eval)) => self.script(args),
+            Ok(Parsed::Session(SessionCommand::Eval)) => self.script(args),
             Ok(Parsed::Session(session)) => {
                 return self.handle_session(session, args).await;
             }
@@ -140,7 +140,7 @@ impl Connection {
         script.map(Command::script).ok_or(UNSUPPORTED)
     }
 
-    async fn handle_session(&mut self, session: Session, args: &mut [Bytes]) -> ReplySlot {
+    async fn handle_session(&mut self, session: SessionCommand, args: &mut [Bytes]) -> ReplySlot {
         let HostAction::Transaction = self.client.handle(session, args) else {
             return ReplySlot::Ready(UNSUPPORTED);
         };

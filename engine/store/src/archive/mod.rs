@@ -11,7 +11,7 @@ pub use stats::{AofStats, ArchiveStats, JobConflict, JobStart, JobStats, RdbStat
 
 /// The suffix of an incomplete archive file. [`Storage::replace`](crate::Storage::replace) gives the file its final name
 /// once it is complete and synced.
-pub const DRAFT_SUFFIX: &str = ".draft";
+pub const TEMP_SUFFIX: &str = ".draft";
 
 /// The name of the RDB snapshot.
 pub const RDB_FILE: &str = "dump.rdb";
@@ -22,8 +22,8 @@ pub const AOF_MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 /// Returns the temporary archive file that is renamed to `name` once it is complete.
 ///
 /// ```
-/// assert_eq!(trilith_store::archive::draft_of("dump.rdb").to_string(), "archive dump.rdb.draft");
+/// assert_eq!(trilith_store::archive::temp_file_for("dump.rdb").to_string(), "archive dump.rdb.draft");
 /// ```
-pub fn draft_of(name: &str) -> Object {
-    Object::Archive(format!("{name}{DRAFT_SUFFIX}").into())
+pub fn temp_file_for(name: &str) -> Object {
+    Object::Archive(format!("{name}{TEMP_SUFFIX}").into())
 }

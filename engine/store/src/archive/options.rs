@@ -18,7 +18,7 @@ pub enum Fsync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SavePoint {
     /// The minimum time since the last snapshot.
-    pub after: Duration,
+    pub min_interval: Duration,
     /// The minimum number of keys set or removed since the last snapshot. With 0, a snapshot is written even without
     /// changes.
     pub changes: u64,
@@ -26,8 +26,11 @@ pub struct SavePoint {
 
 impl SavePoint {
     /// Creates a save point that triggers at this interval if anything has changed.
-    pub fn every(after: Duration) -> Self {
-        Self { after, changes: 1 }
+    pub fn every(min_interval: Duration) -> Self {
+        Self {
+            min_interval,
+            changes: 1,
+        }
     }
 }
 

@@ -20,7 +20,7 @@ pub struct AofStats {
     pub is_enabled: bool,
     /// The error that currently prevents writes to the AOF, if any.
     pub write_error: Option<Error>,
-    /// The time, in seconds, since which the AOF lacks changes. The next base file closes the gap.
+    /// The time, in seconds, at which the AOF began to miss writes. The next base file closes that gap.
     pub gap_s: Option<u64>,
     /// The size of the base file.
     pub base_bytes: u64,

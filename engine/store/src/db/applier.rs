@@ -1,4 +1,4 @@
-//! The state that applying entries modifies, and the lock that gives one task at a time access to it.
+//! The apply state, and the lock that serialises access to it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use super::context::Context;
 use super::tree::MemtableWriter;
-use super::wal::Pending;
+use super::wal::PendingEntry;
 use crate::{Result, Runtime, Storage};
 
 /// Converts the memtable size to a limit on replay cost. With 64 MiB memtables, replay takes at most one or two seconds.
@@ -60,7 +60,7 @@ pub(super) struct ApplyLock<T, W> {
 }
 
 /// The applier, and an empty buffer for the entries that it takes from the queue.
-pub(super) type IdleApplier<T, W> = (Applier<T>, VecDeque<Pending<W>>);
+pub(super) type IdleApplier<T, W> = (Applier<T>, VecDeque<PendingEntry<W>>);
 
 struct WaiterGuard<'a, S: Storage, R: Runtime>(&'a AtomicUsize, &'a Context<S, R>);
 
@@ -101,7 +101,7 @@ impl<T: Default, W> ApplyLock<T, W> {
 
     /// Releases the applier. The caller has to notify the waiting tasks.
     #[inline]
-    pub(super) fn put_back(&self, applier: Option<IdleApplier<T, W>>) {
+    pub(super) fn release(&self, applier: Option<IdleApplier<T, W>>) {
         *self.applier.lock() = applier;
     }
 
@@ -129,7 +129,7 @@ impl<T: Default, W> ApplyLock<T, W> {
     }
 
     /// Yields to other tasks on this thread, then lets a waiting task take the applier first, if there is one.
-    pub(super) async fn yield_turn<S: Storage, R: Runtime>(&self, context: &Context<S, R>) {
+    pub(super) async fn yield_to_waiter<S: Storage, R: Runtime>(&self, context: &Context<S, R>) {
         let mut has_yielded = false;
         poll_fn(|context| {
             if std::mem::replace(&mut has_yielded, true) {

@@ -11,7 +11,7 @@ use super::applier::{Applier, IdleApplier};
 use super::context::{APPLY, Counters};
 use super::core::Core;
 use super::layer::Layer;
-use super::wal::Pending;
+use super::wal::PendingEntry;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// The delay before an entry runs again after file descriptors ran out.
@@ -23,7 +23,7 @@ pub struct ApplyGuard<'a, S: Storage, R: Runtime, L: Layer<S, R>> {
     /// `None` only during `drop`.
     applier: Option<Applier<L::Scratch>>,
     /// Durable entries that are being applied. They return to the queue if that is interrupted.
-    in_progress: VecDeque<Pending<L::Waiter>>,
+    in_progress: VecDeque<PendingEntry<L::Waiter>>,
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for ApplyGuard<'_, S, R, L> {
@@ -31,7 +31,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for ApplyGuard<'_, S, R, L> {
         self.core.wal.return_unapplied(&mut self.in_progress);
         let queue = std::mem::take(&mut self.in_progress);
         let idle = self.applier.take().map(|applier| (applier, queue));
-        self.core.applier.put_back(idle);
+        self.core.applier.release(idle);
         self.core.context.notify();
     }
 }
@@ -125,7 +125,7 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> ApplyGuard<'a, S, R, L> {
     fn mark_applied(&mut self, count: usize) -> bool {
         let last = &self.in_progress[count - 1];
         let (index, time_ms, position) = (last.entry.index, last.entry.time_ms, last.position);
-        // Applying can pause between entries that a repair has logged again, and those share a position.
+        // Entries that a WAL repair has re-logged share one position, which is applied only with the last of them.
         let is_shared = (self.in_progress.get(count)).is_some_and(|next| next.position == position);
         let applied = self.in_progress.drain(..count);
         let bytes = applied.map(|pending| pending.payload_len());
@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     /// Lets other tasks apply. For a task that has a large backlog, and does not currently hold the apply lock.
     pub(crate) async fn yield_apply(&self) {
-        self.applier.yield_turn(&self.context).await;
+        self.applier.yield_to_waiter(&self.context).await;
     }
 
     /// Returns once everything up to a durable position is applied, by this task or by others.
@@ -174,28 +174,28 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         loop {
             if let Some(idle) = self.applier.try_take() {
                 let applied = ApplyGuard::new(self, idle).apply_durable().await;
-                if self.wal.applied() < position {
+                if self.wal.applied_upto() < position {
                     applied?;
                 }
             }
-            if self.wal.applied() >= position {
+            if self.wal.applied_upto() >= position {
                 return Ok(());
             }
-            self.await_turn(position).await?;
+            self.await_applied_or_lock(position).await?;
         }
     }
 
     /// Waits until `position` is applied, or until the apply lock is free and there is memory for applying.
-    async fn await_turn(&self, position: u64) -> Result<()> {
+    async fn await_applied_or_lock(&self, position: u64) -> Result<()> {
         // Applying takes well under a microsecond per record, so spinning is cheaper than sleeping.
         for _ in 0..64 {
-            if self.wal.applied() >= position {
+            if self.wal.applied_upto() >= position {
                 return Ok(());
             }
             std::hint::spin_loop();
         }
         let check = || {
-            if self.wal.applied() >= position {
+            if self.wal.applied_upto() >= position {
                 return Some(Ok(()));
             }
             if self.applier.is_free() {

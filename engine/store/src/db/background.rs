@@ -9,7 +9,7 @@ use super::core::Core;
 use super::layer::Layer;
 use super::tree::FrozenMemtable;
 use super::wal::Ticket;
-use crate::lsm::compaction::Choice;
+use crate::lsm::compaction::Compaction;
 use crate::lsm::levels::Edit;
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
@@ -35,7 +35,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                     context.notify();
                     context.sleep(RETRY_DELAY).await;
                     if !self.tree.has_frozen() {
-                        // Only removing old segments has failed. The error rejects writes, so no flush would clear it.
+                        // The flush committed, but removing old WAL segments failed. Clear the error here: it rejects
+                        // writes, so no later flush would.
                         context.counters.set_background_error(FLUSH, None);
                     }
                 }
@@ -89,7 +90,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let (committed, _) = manifest.commit_tables(edit, opened, memtables).await?;
         self.layer.on_flushed(newest);
         drop(committed);
-        self.tree.retire(memtables).await;
+        self.tree.finish_flush(memtables).await;
         let retention = L::log_retention(self).await;
         Ok(self.wal.drop_segments_before(log_start, retention))
     }
@@ -120,7 +121,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.tree.remove(dropped).await
     }
 
-    /// Removes the retained segments if `error` reports a full disk. Other nodes can do without them.
+    /// Removes the segments retained for lagging replicas if `error` reports a full disk. A snapshot can replace them.
     pub(crate) async fn drop_retained_if_full(&self, error: &Error) {
         if error.kind() != ErrorKind::Full {
             return;
@@ -154,7 +155,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    async fn compact(&self, choice: &Choice) -> Result<()> {
+    async fn compact(&self, choice: &Compaction) -> Result<()> {
         let edit = self.tree.compact(choice).await?;
         let opened = self.tree.open_added(&edit).await?;
         let manifest = self.edit_manifest().await;

@@ -21,7 +21,7 @@ use crate::{Error, ErrorKind, Result};
 pub(crate) const BATCH_TAG: u8 = 1;
 
 const PUT: u8 = 1;
-const PUT_UNTIL: u8 = 2;
+const PUT_WITH_DEADLINE: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
 
@@ -49,7 +49,7 @@ pub struct Batch {
     count: u64,
     has_puts: bool,
     /// The first invalid operation's error; reported when the batch is written.
-    invalid: Option<&'static str>,
+    first_error: Option<&'static str>,
 }
 
 impl Batch {
@@ -76,7 +76,7 @@ impl Batch {
             return self.put(key, value);
         }
         self.check(key, value);
-        self.ops.push(PUT_UNTIL);
+        self.ops.push(PUT_WITH_DEADLINE);
         put_varint(&mut self.ops, deadline_ms);
         put_bytes(&mut self.ops, key);
         put_bytes(&mut self.ops, value);
@@ -121,7 +121,7 @@ impl Batch {
         self.ops.len()
     }
 
-    pub(crate) fn effect(&self) -> SpaceEffect {
+    pub(crate) fn space_effect(&self) -> SpaceEffect {
         match self.has_puts {
             true => SpaceEffect::Grows,
             false => SpaceEffect::Frees,
@@ -130,10 +130,10 @@ impl Batch {
 
     fn check(&mut self, key: &[u8], value: &[u8]) {
         if key.len() > MAX_KEY_BYTES {
-            self.invalid.get_or_insert("key exceeds 65,535 bytes");
+            self.first_error.get_or_insert("key exceeds 65,535 bytes");
         }
         if value.len() > MAX_VALUE_BYTES {
-            self.invalid.get_or_insert("value exceeds 512 MiB");
+            self.first_error.get_or_insert("value exceeds 512 MiB");
         }
     }
 
@@ -144,7 +144,7 @@ impl Batch {
 
     /// Returns the payload of the log entry, or the error of the first invalid operation.
     pub(crate) fn into_payload(self) -> Result<Bytes> {
-        if let Some(detail) = self.invalid {
+        if let Some(detail) = self.first_error {
             return Err(Error::new(ErrorKind::Invalid, "writing a batch", detail));
         }
         let mut payload = Vec::with_capacity(self.ops.len() + 11);
@@ -167,7 +167,7 @@ pub(crate) fn put_payload(key: &[u8], value: &[u8], deadline_ms: u64) -> Result<
     if deadline_ms == 0 {
         payload.push(PUT);
     } else {
-        payload.push(PUT_UNTIL);
+        payload.push(PUT_WITH_DEADLINE);
         put_varint(&mut payload, deadline_ms);
     }
     put_bytes(&mut payload, key);
@@ -217,7 +217,7 @@ impl<'a> Ops<'a> {
                 value: rest.bytes()?,
                 deadline_ms: 0,
             },
-            PUT_UNTIL => {
+            PUT_WITH_DEADLINE => {
                 let deadline_ms = rest.varint()?;
                 Op::Put {
                     key: rest.bytes()?,

@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             objects.push((Object::Table(id), bytes));
         }
         // The checkpoint's WAL ends at the current durable position, and not with a clean shutdown.
-        manifest.clean = false;
+        manifest.clean_shutdown = false;
         manifest.staged.clear();
         let storage = &core.context.storage;
         let copied = storage.checkpoint(to, objects, manifest.encode()).await;

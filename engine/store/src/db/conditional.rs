@@ -137,7 +137,7 @@ mod tests {
             let opening = Db::open(storage, runtime.clone(), Options::default());
             let db = opening.await.unwrap();
             db.put(b"before", b"the step").await.unwrap();
-            runtime.skew_wall(-3_600_000);
+            runtime.step_wall_clock(-3_600_000);
             let ttl = Duration::from_secs(30);
             db.put_for(b"lock", b"first", ttl).await.unwrap();
             let acquire_again = || db.compare_and_set(b"lock", None, Some(b"second"), 0);

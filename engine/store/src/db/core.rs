@@ -9,7 +9,7 @@ use super::layer::Layer;
 use super::reserve::{Reserve, ignore_full};
 use super::tree::{ManifestEdit, Tree};
 use super::wal::Wal;
-use super::warm::WarmState;
+use super::warm_restart::WarmRestartState;
 use crate::{ErrorKind, MaybeSend, Result, Runtime, Storage, Work};
 
 /// An open store's components. Its methods implement the work that involves both the WAL and the tree.
@@ -23,7 +23,7 @@ pub struct Core<S: Storage, R: Runtime, L: Layer<S, R>> {
     pub(crate) layer: L,
     pub(super) applier: ApplyLock<L::Scratch, L::Waiter>,
     pub(super) reserve: Reserve,
-    pub(super) warm: Arc<WarmState>,
+    pub(super) warm_restart: Arc<WarmRestartState>,
     /// Whether the memory budget was ever changed.
     pub(super) is_resized: AtomicBool,
 }
@@ -82,13 +82,13 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         };
         self.stop().await;
         match synced {
-            // On a storage with a reserve, acknowledged entries are already durable. On others, a sync can run out of space
-            // for writes that were accepted earlier.
+            // A full storage is harmless only if it keeps a space reserve: acknowledged entries are then already durable.
+            // Otherwise the failed sync may cover acknowledged writes.
             Err(error) if error.kind() == ErrorKind::Full && self.keeps_reserve() => return Ok(()),
             synced => synced?,
         }
         let mut manifest = self.edit_manifest().await;
-        manifest.clean = true;
+        manifest.clean_shutdown = true;
         ignore_full(manifest.commit().await.map(drop))?;
         self.refill_reserve_on_close().await;
         Ok(())

@@ -1,4 +1,4 @@
-//! The layer of an embedded store: one sequence of batches and conditional writes, each committed once it is durable.
+//! The layer of an embedded store: a single log of batches and conditional writes, each committed once it is durable.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +12,7 @@ use super::context::{FLUSH, OnFull, Policy};
 use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
 use super::tree::{FrozenMemtable, MemtableWriter, Meta, Tree};
-use super::wal::{AppendResult, Content, Entry, Pending};
+use super::wal::{AppendResult, Content, Entry, PendingEntry};
 use crate::log::{LogKind, ReplayedRecord, SegmentWriter};
 use crate::lsm::manifest::{Manifest, RangeRecord};
 use crate::record::ValueType;
@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         ingests_tables: false,
         defers_apply: false,
         drops_expired: true,
-        saves_space: true,
+        prefers_small_tables: true,
     };
 
     fn begin_replay(&self, manifest: &mut Manifest, _: &Contents) -> Result<(u64, u64)> {
@@ -66,7 +66,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         last: &mut (u64, u64),
         record: ReplayedRecord,
         start: u64,
-        committed: &mut VecDeque<Pending<ConditionResult>>,
+        committed: &mut VecDeque<PendingEntry<ConditionResult>>,
     ) -> Result<()> {
         let fail = |kind, detail: String| Err(Error::new(kind, "replaying the WAL", detail));
         let (kind, range, index) = (record.kind, record.range, record.index);
@@ -82,10 +82,10 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         // Older entries are already in SSTables.
         if index > last.0 {
             *last = (index, record.time_ms);
-            committed.push_back(Pending {
+            committed.push_back(PendingEntry {
                 start,
                 position: record.position,
-                ..Pending::new(0, Entry::from_record(&record), None)
+                ..PendingEntry::new(0, Entry::from_record(&record), None)
             });
         }
         Ok(())
@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         _: &Core<S, R, Self>,
         (index, time_ms): (u64, u64),
         _: &mut Manifest,
-        _: &mut VecDeque<Pending<ConditionResult>>,
+        _: &mut VecDeque<PendingEntry<ConditionResult>>,
     ) -> Result<ReplayEnd> {
         Ok(ReplayEnd {
             next_index: index + 1,
@@ -110,14 +110,14 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         core.grow_reserve_for(appended.ticket.position);
     }
 
-    /// Waits only during replay: admission control bounds the memory of new writes, and lets deletes through a stall.
+    /// Waits only during replay. Later, admission control bounds the memory of writes, and exempts deletes from a stall.
     #[inline]
     fn check_memory(core: &Core<S, R, Self>) -> Option<Result<()>> {
         if !core.wal.is_replaying() || !core.tree.lacks_memory() {
             return Some(Ok(()));
         }
         match core.context.counters.error_of(FLUSH)? {
-            // The same data fitted in memory before the restart.
+            // Proceed although the disk is full: the same data fitted in memory before the restart.
             error if error.kind() == ErrorKind::Full => Some(Ok(())),
             error => Some(Err(error)),
         }
@@ -126,9 +126,9 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     async fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<()>,
-        entries: &[Pending<ConditionResult>],
+        entries: &[PendingEntry<ConditionResult>],
     ) -> Result<usize> {
-        let (Pending { entry, waiter, .. }, writer) = (&entries[0], &mut applier.writer);
+        let (PendingEntry { entry, waiter, .. }, writer) = (&entries[0], &mut applier.writer);
         if let Some(ops) = Ops::new(entry.payload()) {
             for op in ops {
                 apply_op(&core.tree, writer, entry.payload(), op?);

@@ -1,8 +1,8 @@
 //! The `Layer` trait: the behaviour that each kind of store adds to the WAL and the tree.
 //!
 //! Opening, appending, applying, flushing and repairing are common to all stores. A layer interprets entries, and decides
-//! what the manifest must record so that the WAL can be truncated after a flush. [`Embedded`](super::Embedded) has one
-//! sequence of batches; [`Ranges`](crate::ranges::Ranges) has the logs of many replicas.
+//! what the manifest must record so that the WAL can be truncated after a flush. [`Embedded`](super::Embedded) has a single
+//! log of batches; [`Ranges`](crate::ranges::Ranges) has the logs of many replicas.
 //!
 //! The layer is a type rather than a flag so that a program links only the layers that it opens: the plain npm module never
 //! references `Ranges`, so it contains none of that code.
@@ -13,14 +13,14 @@ use super::applier::Applier;
 use super::context::Policy;
 use super::core::Core;
 use super::tree::FrozenMemtable;
-use super::wal::{AppendResult, Pending};
+use super::wal::{AppendResult, PendingEntry};
 use crate::log::ReplayedRecord;
 use crate::lsm::manifest::Manifest;
 use crate::{Contents, Error, MaybeSend, MaybeSync, Object, Result, Runtime, Storage};
 
 /// The state from which the WAL continues after replay.
 pub struct ReplayEnd {
-    /// The next index of a store with one sequence of entries.
+    /// The next entry index of a single-log store.
     pub(crate) next_index: u64,
     /// The timestamp of the last entry.
     pub(crate) time_ms: u64,
@@ -47,13 +47,13 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     /// Checks that the manifest belongs to this kind of store, or initialises a new one. May move the start of the WAL.
     fn begin_replay(&self, manifest: &mut Manifest, contents: &Contents) -> Result<Self::Replay>;
 
-    /// Replays the WAL record at `start`, and adds to `committed` the entries that no later record can void.
+    /// Replays the WAL record at `start`, and adds to `committed` the entries that no later record can truncate.
     fn replay(
         &self,
         replay: &mut Self::Replay,
         record: ReplayedRecord,
         start: u64,
-        committed: &mut VecDeque<Pending<Self::Waiter>>,
+        committed: &mut VecDeque<PendingEntry<Self::Waiter>>,
     ) -> Result<()>;
 
     /// Adds the remaining committed entries at the end of replay, and updates the manifest before it is committed.
@@ -61,7 +61,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         core: &Core<S, R, Self>,
         replay: Self::Replay,
         manifest: &mut Manifest,
-        committed: &mut VecDeque<Pending<Self::Waiter>>,
+        committed: &mut VecDeque<PendingEntry<Self::Waiter>>,
     ) -> Result<ReplayEnd>;
 
     /// Called after each append.
@@ -80,7 +80,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<Self::Scratch>,
-        entries: &[Pending<Self::Waiter>],
+        entries: &[PendingEntry<Self::Waiter>],
     ) -> impl Future<Output = Result<usize>> + MaybeSend;
 
     /// Called before a memtable is frozen. Returns the position up to which its flush makes the WAL obsolete. `applied` is

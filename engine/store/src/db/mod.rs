@@ -1,6 +1,5 @@
 //! [`Db`], the public interface of a store: a hash table, an LSM tree and a WAL over one ordered keyspace.
 
-mod anatomy;
 mod applier;
 mod apply;
 mod background;
@@ -13,8 +12,9 @@ pub(crate) mod context;
 mod core;
 mod embedded;
 mod layer;
+mod layout;
 mod open;
-mod owner;
+mod ownership;
 mod repair;
 mod reserve;
 mod resize;
@@ -23,9 +23,9 @@ mod stats;
 pub(crate) mod tree;
 mod verify;
 pub(crate) mod wal;
-pub mod warm;
+pub mod warm_restart;
 mod write;
-mod writes;
+mod write_api;
 
 use std::sync::Arc;
 
@@ -36,12 +36,12 @@ pub use crate::lsm::trace::{BlockKind, BlockSource};
 #[doc(hidden)]
 pub use crate::memory::AccessOrder;
 pub(crate) use crate::memory::AccessTable;
-pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
 pub use apply::ApplyGuard;
 pub use batch::Batch;
-pub use context::{Access, Context, MIN_FREE_BYTES, Options, Sync, closing};
+pub use context::{Access, Context, MIN_FREE_BYTES, Options, Sync, closing_error};
 pub use embedded::{Embedded, Embedded as BatchesOnly};
 pub use layer::Layer;
+pub use layout::{LsmLayout, MemtableInfo, TableInfo};
 #[doc(hidden)]
 pub use sorter::{SortedRecords, Sorter};
 pub use stats::{LevelStats, Stats};
@@ -49,15 +49,15 @@ pub use tree::{
     EntryFootprint, Explanation, MIN_COMMAND_BYTES, Meta, Pin, Range, SIZE_CHECK_THRESHOLD_BYTES,
     Scan, ScopedPin, Snapshot, Step,
 };
-pub use verify::Verified;
+pub use verify::VerifyReport;
 pub use wal::{Content, Entry, Ticket};
-pub use warm::WarmStats;
+pub use warm_restart::WarmRestartStats;
 
 pub(crate) use self::applier::Applier;
 use self::context::SpaceEffect;
 pub(crate) use self::core::Core;
 pub(crate) use self::layer::ReplayEnd;
-pub(crate) use self::open::Opening;
+pub(crate) use self::open::OpeningDb;
 pub(crate) use self::reserve::ignore_full;
 use self::tree::TimedTrace;
 pub(crate) use self::write::as_rejection;
@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     ///
     /// In these cases the stored data is not modified. Other storage errors are passed on.
     pub async fn open(storage: S, runtime: R, options: Options) -> Result<Self> {
-        let opening = Opening::begin(storage, runtime, Embedded, options).await?;
+        let opening = OpeningDb::begin(storage, runtime, Embedded, options).await?;
         opening.apply_log().await?;
         opening.finish().await
     }
@@ -149,7 +149,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     #[inline]
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let mut value = Vec::new();
-        if let Some(found) = self.get_now(key, &mut value)? {
+        if let Some(found) = self.try_get(key, &mut value)? {
             return Ok(found.then(|| value.into()));
         }
         let found = self.core().tree.get_latest(key, &mut ()).await?;
@@ -165,7 +165,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// See [`Db::get`].
     pub async fn get_with_deadline(&self, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
-        let tree = self.core().tree.readable()?;
+        let tree = self.core().tree.check_readable()?;
         let found = tree.get_latest(key, &mut ()).await?;
         Ok(found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms)))
     }
@@ -178,14 +178,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// See [`Db::get`].
     pub async fn deadline(&self, key: &[u8]) -> Result<Option<u64>> {
-        let tree = self.core().tree.readable()?;
+        let tree = self.core().tree.check_readable()?;
         let found = tree.find_latest(key, &mut ()).await?;
         let deadline_ms = found.map(|found| found.meta.deadline_ms);
         Ok(deadline_ms.filter(|&deadline_ms| self.is_alive(deadline_ms)))
     }
 
     /// Returns `true` if the SSTables are larger than the block cache, so that reads may have to wait for the disk.
-    pub fn outgrows_cache(&self) -> bool {
+    pub fn exceeds_block_cache(&self) -> bool {
         let core = self.core();
         core.tree.view().levels.total_bytes() > core.tree.cache().capacity()
     }
@@ -199,9 +199,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # Errors
     /// See [`Db::get`].
     #[inline]
-    pub fn get_now(&self, key: &[u8], out: &mut Vec<u8>) -> Result<Option<bool>> {
-        let tree = self.core().tree.readable()?;
-        tree.get_now(key, out, |meta| Some(self.is_alive(meta.deadline_ms)))
+    pub fn try_get(&self, key: &[u8], out: &mut Vec<u8>) -> Result<Option<bool>> {
+        let tree = self.core().tree.check_readable()?;
+        tree.try_get(key, out, |meta| Some(self.is_alive(meta.deadline_ms)))
     }
 
     /// Returns the values of `keys`, in the same order.
@@ -228,7 +228,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # }).unwrap();
     /// ```
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Bytes>>> {
-        let tree = self.core().tree.readable()?;
+        let tree = self.core().tree.check_readable()?;
         let mut values = vec![None; keys.len()];
         let mut known = vec![false; keys.len()];
         {
@@ -271,8 +271,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     pub async fn flush(&self) -> Result<()> {
         self.core().flush_all().await?;
         if L::POLICY.defers_apply {
-            // The flush has synced the entries that are not in SSTables, unless the WAL has failed: its repair waits for
-            // the flush.
+            // Unapplied entries are only in the WAL. The flush has synced them, unless the WAL has failed: then wait for
+            // the repair, which was blocked on the flush.
             self.core().sync_with_repair_timeout().await?;
         }
         Ok(())
@@ -326,7 +326,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     pub async fn explain_steps(&self, key: &[u8]) -> Result<(Explanation, Vec<u64>)> {
         let core = self.core();
         let mut steps = TimedTrace::new(&core.context.runtime);
-        let found = core.tree.readable()?.get_latest(key, &mut steps).await?;
+        let found = core
+            .tree
+            .check_readable()?
+            .get_latest(key, &mut steps)
+            .await?;
         let (mut explanation, after_ns) = steps.finish();
         let alive = found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms));
         explanation.found = alive.is_some();

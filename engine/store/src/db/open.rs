@@ -11,8 +11,8 @@ use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
 use super::reserve::ignore_full;
 use super::tree::{self, Tree};
-use super::wal::{Pending, Wal, WalReader};
-use super::{Db, Handle, warm};
+use super::wal::{PendingEntry, Wal, WalReader};
+use super::{Db, Handle, warm_restart};
 use crate::log::{SegmentEnd, SegmentWriter};
 use crate::lsm::manifest::{LogPosition, Manifest};
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage, Work};
@@ -30,13 +30,13 @@ enum LogState {
 }
 
 /// A store whose WAL has been read. Call [`Self::apply_log`], then [`Self::finish`]; dropping it stops the store.
-pub(crate) struct Opening<S: Storage, R: Runtime, L: Layer<S, R>> {
+pub(crate) struct OpeningDb<S: Storage, R: Runtime, L: Layer<S, R>> {
     db: Db<S, R, L>,
     contents: Contents,
     log: LogState,
 }
 
-impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
+impl<S: Storage, R: Runtime, L: Layer<S, R>> OpeningDb<S, R, L> {
     /// Loads the store in `storage`, or creates a new one.
     pub(crate) async fn begin(storage: S, runtime: R, layer: L, options: Options) -> Result<Self> {
         let contents = storage.load().await?;
@@ -46,9 +46,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         };
         let replay = layer.begin_replay(&mut manifest, &contents)?;
         let is_new = contents.meta.is_none();
-        let has_crashed = !is_new && !manifest.clean;
+        let has_crashed = !is_new && !manifest.clean_shutdown;
         // Clear the clean-shutdown flag, so that a crash after the next commit is detected.
-        (manifest.clean, manifest.host_epoch) = (false, contents.host_epoch);
+        (manifest.clean_shutdown, manifest.boot_id) = (false, contents.host_epoch);
         skip_used_ids(&contents, &mut manifest);
         let segments = segments_to_replay(&storage, &contents, &manifest).await?;
         let orphans = orphans(&contents, &manifest, &segments);
@@ -114,7 +114,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         core.spawn(Work::Upkeep, |core| async move {
             core.tree.populate_arena_forever().await
         });
-        warm::start(&core.warm, &core.context, &core.tree, &self.contents);
+        warm_restart::start(
+            &core.warm_restart,
+            &core.context,
+            &core.tree,
+            &self.contents,
+        );
         Ok(self.db)
     }
 }
@@ -143,7 +148,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             layer,
             applier: ApplyLock::new(writer, index, time_ms),
             reserve: Default::default(),
-            warm: Arc::default(),
+            warm_restart: Arc::default(),
             is_resized: AtomicBool::new(false),
         }))
     }
@@ -190,7 +195,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         reader: &mut WalReader<'_, S, R, L::Waiter>,
         replay: &mut L::Replay,
         orphans: &mut Vec<Object>,
-    ) -> Result<VecDeque<Pending<L::Waiter>>> {
+    ) -> Result<VecDeque<PendingEntry<L::Waiter>>> {
         let (mut committed, mut position) = (VecDeque::new(), 0);
         while let Some((segment, record)) = reader.next().await? {
             let start = std::mem::replace(&mut position, record.position);

@@ -50,7 +50,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.drop_retained_if_full(&cause).await;
         let waits_for_space =
             |error: &Error| L::POLICY.on_full == OnFull::Wait && error.kind() == ErrorKind::Full;
-        // A new WAL needs a flush, which may first need deletes, which need a WAL. Truncation needs no space.
+        // Prefer truncation, which needs no space. Rewriting the WAL needs a flush, which may need deletes to free space,
+        // and those need a working WAL.
         if cause.kind() == ErrorKind::Full && L::truncate_log(self, &cause).await? {
             return Ok(());
         }
@@ -84,7 +85,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Waits for free space after a truncation. With a reserve, which decides what writes fit, very little is enough.
+    /// Waits for free space after a WAL truncation. While the reserve is released, space for the manifest is enough.
     pub(crate) async fn await_space_after_truncation(&self) {
         while self.is_reclaiming() && !self.context.is_stopping() {
             if self.has_space_for_manifest().await {

@@ -46,7 +46,7 @@ pub(super) struct Reserve {
     /// Locked while pieces are written or removed, so that no task removes or replaces a piece that another is writing.
     pieces: FifoMutex<Pieces>,
     /// The WAL position at which the reserve must grow next.
-    grows_at: AtomicU64,
+    growth_position: AtomicU64,
     is_growing: AtomicBool,
     /// Whether the storage is full and space is being reclaimed.
     is_reclaiming: AtomicBool,
@@ -65,7 +65,7 @@ impl Default for Reserve {
     fn default() -> Self {
         Self {
             pieces: FifoMutex::new(Pieces::default()),
-            grows_at: AtomicU64::new(u64::MAX),
+            growth_position: AtomicU64::new(u64::MAX),
             is_growing: AtomicBool::new(false),
             is_reclaiming: AtomicBool::new(false),
         }
@@ -80,7 +80,7 @@ fn piece_number(object: &Object) -> Option<u64> {
     let Object::Archive(name) = object else {
         return None;
     };
-    // `u16` bounds how many pieces a stray name can make `release_reserve` enumerate.
+    // Parsing as `u16` limits the number of pieces that a stray file name can make `release_reserve` enumerate.
     let number: u16 = name.strip_prefix(PIECE_PREFIX)?.parse().ok()?;
     Some(number.into())
 }
@@ -104,7 +104,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Grows the reserve if the WAL, which ends at `position`, has outgrown it.
     #[inline]
     pub(crate) fn grow_reserve_for(&self, position: u64) {
-        if position >= self.reserve.grows_at.load(Relaxed) {
+        if position >= self.reserve.growth_position.load(Relaxed) {
             self.grow_reserve();
         }
     }
@@ -184,7 +184,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let (target, is_final) = self.target_pieces();
         self.write_pieces(&mut pieces, target).await?;
         let next = if is_final { u64::MAX } else { next };
-        self.reserve.grows_at.store(next, Relaxed);
+        self.reserve.growth_position.store(next, Relaxed);
         Ok(())
     }
 
@@ -253,7 +253,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         if pieces.complete > 0 {
             return true;
         }
-        // The extra piece represents the second object.
+        // The preallocation of one object, plus one piece for the second object.
         let count = self.pieces_per_object() + 1;
         let is_written = self.write_pieces(&mut pieces, count).await.is_ok();
         // Pieces that cannot be removed now are removed with the reserve.
@@ -295,7 +295,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             if self.context.is_stopping() {
                 return;
             }
-            let applied = self.wal.applied();
+            let applied = self.wal.applied_upto();
             if reclaimed_at != Some(applied) {
                 match self.reclaim_garbage().await {
                     Ok(()) => reclaimed_at = Some(applied),
@@ -337,7 +337,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     async fn reclaim_garbage(&self) -> Result<()> {
         let epoch = {
             let mut wal = self.wal.lock();
-            // This repeats while the storage is full, so empty segments would use up the remaining space.
+            // Never rotate an empty segment: this runs repeatedly on a full storage, and would use up the remaining space.
             (wal.has_records() && wal.begin_rotation()).then(|| wal.end().epoch)
         };
         if let Some(epoch) = epoch {

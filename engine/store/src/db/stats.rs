@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::layer::Layer;
-use super::warm::WarmStats;
+use super::warm_restart::WarmRestartStats;
 use super::{Corruption, Db};
 use crate::lsm::cache::BlockCacheStats;
 use crate::lsm::levels::LEVELS;
@@ -72,9 +72,9 @@ pub struct Stats {
     /// The reason why the store is rejecting some or all writes, if it is.
     pub trouble: Option<Error>,
     /// Torn WAL tails that were truncated when the store was opened.
-    pub cuts: Vec<crate::log::Cut>,
+    pub cuts: Vec<crate::log::TornTail>,
     /// Progress of saving and loading hot keys.
-    pub warm: WarmStats,
+    pub warm: WarmRestartStats,
 }
 
 impl Stats {
@@ -122,7 +122,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             cache: core.tree.cache().stats(),
             trouble: core.context.health.write_error(),
             cuts: core.wal.truncations(),
-            warm: core.warm.stats(),
+            warm: core.warm_restart.stats(),
             user_bytes: counters.user_bytes.load(Relaxed),
             log_bytes: counters.log_bytes.load(Relaxed),
             flushes: counters.flushes.load(Relaxed),

@@ -8,7 +8,7 @@ use crate::{Error, Object, Result, Runtime, Storage};
 
 /// The result of [`Db::verify`].
 #[derive(Clone, Debug, Default)]
-pub struct Verified {
+pub struct VerifyReport {
     /// Number of SSTables checked.
     pub tables: usize,
     /// Number of values files checked.
@@ -23,7 +23,7 @@ pub struct Verified {
     pub problems: Vec<Error>,
 }
 
-impl Verified {
+impl VerifyReport {
     /// Returns `true` if no problems were found.
     pub fn is_sound(&self) -> bool {
         self.problems.is_empty()
@@ -37,10 +37,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     ///
     /// # Errors
     /// Fails only if an earlier fatal error has stopped the store.
-    pub async fn verify(&self) -> Result<Verified> {
+    pub async fn verify(&self) -> Result<VerifyReport> {
         let core = self.core();
         core.context.health.check_not_failed()?;
-        let mut verified = Verified::default();
+        let mut verified = VerifyReport::default();
         let view = core.tree.view();
         if let Err(error) = view.levels.check_invariants() {
             verified.problems.push(error);

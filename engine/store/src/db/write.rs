@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::context::{OnFull, SpaceEffect};
 use super::core::Core;
 use super::layer::Layer;
-use super::wal::{DurabilityResult, Pending, Ticket, WalGuard};
+use super::wal::{DurabilityResult, PendingEntry, Ticket, WalGuard};
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -32,7 +32,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Applies backpressure before `bytes` are appended. Costs a few atomic loads while there is no backlog.
     #[inline]
     pub(crate) async fn admit(&self, bytes: usize, effect: SpaceEffect) -> Result<()> {
-        if self.tree.pressure().is_off() && self.wal.has_capacity() {
+        if self.tree.pressure().is_unthrottled() && self.wal.has_capacity() {
             return Ok(());
         }
         self.admit_slow(bytes, effect).await
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 result => result?,
             }
         };
-        if !pressure.is_off()
+        if !pressure.is_unthrottled()
             && let Some(delay) = pressure.delay(context.runtime.monotonic(), bytes, rate)
         {
             context.counters.delayed_writes.fetch_add(1, Relaxed);
@@ -135,7 +135,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     ///
     /// # Errors
     /// `Full`, `ReadOnly` and `Closed`: nothing was written.
-    pub(crate) fn append<E: Iterator<Item = Pending<L::Waiter>>>(
+    pub(crate) fn append<E: Iterator<Item = PendingEntry<L::Waiter>>>(
         &self,
         effect: SpaceEffect,
         build: impl FnOnce(&mut WalGuard<'_, S, R, L::Waiter>) -> E,
@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Releases the WAL's lock, and starts any background work that the append requires.
     pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Waiter>) -> Result<Ticket> {
         let mut appended = wal.finish();
-        if let Some(error) = appended.repair.take() {
+        if let Some(error) = appended.repair_cause.take() {
             self.spawn_repair(error);
         }
         if appended.needs_rotation {

@@ -1,6 +1,6 @@
 //! Fuzzing entry points. No input may cause a panic or a disproportionate allocation.
 
-use super::record::{Frame, PREFIX_BYTES, checksum, decode};
+use super::record::{FramePosition, PREFIX_BYTES, checksum, decode};
 use super::{ExpectedSegment, LogRecord, SegmentReader, SegmentStart, SegmentWriter};
 use crate::storage::{Reader, Writer};
 use crate::{Error, Result};
@@ -32,7 +32,7 @@ pub async fn replay<R: Reader>(
 
 /// Decodes `body` as a record with a valid checksum.
 pub fn record_body(body: &[u8]) {
-    let frame = Frame {
+    let frame = FramePosition {
         position: 1 << 32,
         base_time_ms: 0,
     };

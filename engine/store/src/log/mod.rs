@@ -16,10 +16,10 @@ use crate::storage::{Durability, MaybeSend, Writer};
 use crate::{Error, ErrorKind, Object, Result};
 
 pub use record::{LogKind, LogRecord};
-pub use replay::Cut;
 pub(crate) use replay::{
     ExpectedSegment, ReplayedRecord, SegmentEnd, SegmentReader, is_uninitialised,
 };
+pub use replay::{TornTail, TornTail as Cut};
 pub(crate) use segment::HEADER_BYTES;
 use segment::SegmentHeader;
 
@@ -40,8 +40,8 @@ pub(crate) struct SegmentWriter<W> {
     synced_upto: u64,
     /// The highest watermark written to a record of this segment.
     logged_watermark: u64,
-    /// Whether records are held in `buffer` until [`Self::release`].
-    held: bool,
+    /// Whether records stay in `buffer` until [`Self::release`].
+    is_buffering: bool,
     /// The header, until it is written.
     header: Option<[u8; HEADER_BYTES]>,
     buffer: Vec<u8>,
@@ -69,14 +69,14 @@ impl<W: Writer> SegmentWriter<W> {
             base_time_ms: 0,
             synced_upto: 0,
             logged_watermark: 0,
-            held: true,
+            is_buffering: true,
             header: None,
             buffer: Vec::new(),
         }
     }
 
     /// Begins a segment in a new object, and writes its header; a header implies that the previous segment is complete.
-    /// Appended records are held back until [`Self::release`]. By then the header must be synced, so that a missing header
+    /// Appended records are buffered until [`Self::release`]. By then the header must be synced, so that a missing header
     /// implies that nothing was acknowledged, and so must the previous segment, so that only the last can have a torn tail.
     pub(crate) fn begin(writer: W, params: SegmentStart) -> Result<Self> {
         let mut log = Self::prepare(writer, params);
@@ -101,7 +101,7 @@ impl<W: Writer> SegmentWriter<W> {
             base_time_ms: params.base_time_ms,
             synced_upto: params.synced_upto,
             logged_watermark: 0,
-            held: true,
+            is_buffering: true,
             header: Some(header.encode()),
             buffer: Vec::new(),
         }
@@ -115,14 +115,14 @@ impl<W: Writer> SegmentWriter<W> {
         Ok(())
     }
 
-    /// Whether records are being held back. Until they are released, [`Self::persist`] covers only the header.
-    pub(crate) fn is_held(&self) -> bool {
-        self.held
+    /// Whether records are being buffered. Until they are released, [`Self::persist`] covers only the header.
+    pub(crate) fn is_buffering(&self) -> bool {
+        self.is_buffering
     }
 
-    /// Passes the held-back records to the writer.
+    /// Passes the buffered records to the writer, and stops buffering.
     pub(crate) fn release(&mut self) -> Result<()> {
-        self.held = false;
+        self.is_buffering = false;
         let held = std::mem::take(&mut self.buffer);
         if !held.is_empty() {
             self.writer()?.append(&held)?;
@@ -145,7 +145,7 @@ impl<W: Writer> SegmentWriter<W> {
             bytes: end.bytes,
             base_time_ms: end.base_time_ms,
             synced_upto: end.synced_upto,
-            held: false,
+            is_buffering: false,
             ..Self::unopened(segment)
         }
     }
@@ -167,7 +167,7 @@ impl<W: Writer> SegmentWriter<W> {
     /// Encodes a record and returns the position after it. [`Self::write_staged`] must follow before any other call.
     #[inline]
     pub(crate) fn stage(&mut self, record: &LogRecord<'_>) -> u64 {
-        let frame = record::Frame {
+        let frame = record::FramePosition {
             position: self.end(),
             base_time_ms: self.base_time_ms,
         };
@@ -181,7 +181,7 @@ impl<W: Writer> SegmentWriter<W> {
 
     /// Passes the staged records to the writer, all or none, and returns the position after them.
     pub(crate) fn write_staged(&mut self) -> Result<u64> {
-        if self.held || self.buffer.is_empty() {
+        if self.is_buffering || self.buffer.is_empty() {
             return Ok(self.end());
         }
         self.bytes -= self.buffer.len() as u64;

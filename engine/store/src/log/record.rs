@@ -80,7 +80,7 @@ pub struct LogRecord<'a> {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum DecodeError {
     /// The length is zero: nothing was ever written here.
-    Blank,
+    Zeroed,
     /// The input ends before the record does. Contains the number of bytes needed.
     Incomplete(usize),
     /// The checksum or the structure is invalid.
@@ -91,7 +91,7 @@ pub(crate) enum DecodeError {
 
 /// The position and base time against which a record is encoded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Frame {
+pub(crate) struct FramePosition {
     /// The record's position, in bytes across all segments.
     pub position: u64,
     /// The time in the segment's header.
@@ -101,7 +101,7 @@ pub(crate) struct Frame {
 /// Appends the encoding of `record` to `out`.
 pub(crate) fn encode(
     record: &LogRecord<'_>,
-    frame: Frame,
+    frame: FramePosition,
     synced_upto: Option<u64>,
     out: &mut Vec<u8>,
 ) {
@@ -139,10 +139,10 @@ pub(crate) struct DecodedRecord<'a> {
 }
 
 /// Reads the record at the front of `bytes`.
-pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<DecodedRecord<'_>, DecodeError> {
+pub(crate) fn decode(bytes: &[u8], frame: FramePosition) -> Result<DecodedRecord<'_>, DecodeError> {
     let Some((prefix, rest)) = bytes.split_first_chunk::<PREFIX_BYTES>() else {
         return Err(if bytes.iter().all(|&byte| byte == 0) {
-            DecodeError::Blank
+            DecodeError::Zeroed
         } else {
             DecodeError::Incomplete(PREFIX_BYTES)
         });
@@ -151,7 +151,7 @@ pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<DecodedRecord<'_>, De
     let len = u32::from_le_bytes([prefix[4], prefix[5], prefix[6], prefix[7]]) as usize;
     if len == 0 {
         return Err(if crc == 0 {
-            DecodeError::Blank
+            DecodeError::Zeroed
         } else {
             DecodeError::Corrupt("zero-length record with a checksum")
         });
@@ -208,7 +208,7 @@ pub(super) struct Candidate {
 }
 
 /// Parses a possible record at the front of `bytes`, without verifying its checksum.
-pub(super) fn peek(bytes: &[u8], frame: Frame) -> Option<Candidate> {
+pub(super) fn peek(bytes: &[u8], frame: FramePosition) -> Option<Candidate> {
     let (prefix, rest) = bytes.split_first_chunk::<PREFIX_BYTES>()?;
     let crc = u32::from_le_bytes([prefix[0], prefix[1], prefix[2], prefix[3]]);
     let len = u32::from_le_bytes([prefix[4], prefix[5], prefix[6], prefix[7]]) as usize;
@@ -238,7 +238,7 @@ pub(super) fn initial_checksum(position: u64) -> u32 {
 mod tests {
     use super::*;
 
-    const FRAME: Frame = Frame {
+    const FRAME: FramePosition = FramePosition {
         position: 5000,
         base_time_ms: 1_700_000_000_000,
     };
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_record_at_another_position_fails_its_checksum() {
-        let elsewhere = Frame {
+        let elsewhere = FramePosition {
             position: FRAME.position + 64,
             ..FRAME
         };
@@ -292,13 +292,13 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_is_incomplete_or_blank() {
+    fn every_truncation_is_incomplete_or_zeroed() {
         let out = encoded_sample();
         for len in 1..out.len() {
             let error = decode(&out[..len], FRAME).unwrap_err();
             assert!(matches!(error, DecodeError::Incomplete(_)));
         }
-        assert_eq!(decode(&[0; 64], FRAME).unwrap_err(), DecodeError::Blank);
-        assert_eq!(decode(&[0; 3], FRAME).unwrap_err(), DecodeError::Blank);
+        assert_eq!(decode(&[0; 64], FRAME).unwrap_err(), DecodeError::Zeroed);
+        assert_eq!(decode(&[0; 3], FRAME).unwrap_err(), DecodeError::Zeroed);
     }
 }

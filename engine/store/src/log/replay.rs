@@ -8,7 +8,7 @@
 use bytes::{Buf, Bytes};
 
 use super::LogKind;
-use super::record::{DecodeError, Frame, PREFIX_BYTES, decode};
+use super::record::{DecodeError, FramePosition, PREFIX_BYTES, decode};
 use super::segment::{HEADER_BYTES, SegmentHeader};
 use super::tail_scan::TailScanner;
 use crate::{Error, ErrorKind, Object, Reader, Result};
@@ -18,7 +18,7 @@ const READ_BYTES: u64 = 1 << 20;
 
 /// A torn tail: bytes that a crash left after the last complete record, and that were truncated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct TornTail {
     /// The ID of the truncated segment.
     pub segment: u64,
     /// The offset at which the segment was truncated.
@@ -68,7 +68,7 @@ pub(crate) struct SegmentEnd {
     pub base_time_ms: u64,
     /// The highest watermark seen.
     pub synced_upto: u64,
-    pub torn_tail: Option<Cut>,
+    pub torn_tail: Option<TornTail>,
 }
 
 /// Whether a segment was created, but none of it, not even its header, was ever acknowledged as durable. Such a segment
@@ -86,11 +86,11 @@ pub(crate) async fn is_uninitialised<R: Reader>(
         return Ok(false);
     }
     let after_header = bytes.get(HEADER_BYTES..).unwrap_or_default();
-    Ok(is_blank(after_header))
+    Ok(is_zeroed(after_header))
 }
 
 /// Whether all bytes are zero. No early exit, so that it is vectorised: a segment may end in megabytes of zeroes.
-fn is_blank(bytes: &[u8]) -> bool {
+fn is_zeroed(bytes: &[u8]) -> bool {
     bytes.iter().fold(0, |bits, byte| bits | byte) == 0
 }
 
@@ -156,7 +156,7 @@ impl<R: Reader> SegmentReader<R> {
     async fn end_without_header(&mut self) -> Result<()> {
         let durable =
             self.expected.synced_upto > self.header.start || self.expected.synced_offset > 0;
-        if !self.expected.is_last || durable || !self.is_blank_from(HEADER_BYTES as u64).await? {
+        if !self.expected.is_last || durable || !self.is_zeroed_from(HEADER_BYTES as u64).await? {
             return Err(self.corrupt(0, "invalid segment header".into()));
         }
         self.end = Some(SegmentEnd {
@@ -179,7 +179,7 @@ impl<R: Reader> SegmentReader<R> {
     /// Returns the next record, or `None` at the end. [`Self::finish`] then describes how the segment ended.
     pub(crate) async fn next(&mut self) -> Result<Option<ReplayedRecord>> {
         while self.end.is_none() {
-            match decode(&self.buffer, self.frame()) {
+            match decode(&self.buffer, self.frame_position()) {
                 Ok(decoded) => {
                     let (bytes, record) = (decoded.bytes, decoded.record);
                     self.synced_upto = self.synced_upto.max(decoded.synced_upto);
@@ -222,8 +222,8 @@ impl<R: Reader> SegmentReader<R> {
         self.header.start
     }
 
-    fn frame(&self) -> Frame {
-        Frame {
+    fn frame_position(&self) -> FramePosition {
+        FramePosition {
             position: self.header.start + self.offset,
             base_time_ms: self.header.base_time_ms,
         }
@@ -244,9 +244,9 @@ impl<R: Reader> SegmentReader<R> {
     /// Classifies the first undecodable record as a clean end, a torn tail or corruption.
     async fn finish_at(&mut self, error: DecodeError) -> Result<()> {
         let position = self.header.start + self.offset;
-        let blank = error == DecodeError::Blank && self.is_blank_from(self.offset).await?;
+        let blank = error == DecodeError::Zeroed && self.is_zeroed_from(self.offset).await?;
         let reason = match error {
-            DecodeError::Blank => "gap between records",
+            DecodeError::Zeroed => "gap between records",
             DecodeError::Incomplete(_) => "incomplete last record",
             DecodeError::Corrupt(reason) => reason,
             DecodeError::UnknownKind(_) => "unknown record type",
@@ -259,7 +259,7 @@ impl<R: Reader> SegmentReader<R> {
         let at_end = self.offset >= self.reader.len();
         let torn_tail = match blank || at_end {
             true => None,
-            false => Some(Cut {
+            false => Some(TornTail {
                 segment: self.expected.segment,
                 offset: self.offset,
                 bytes: self.written_end().await? - self.offset,
@@ -281,7 +281,7 @@ impl<R: Reader> SegmentReader<R> {
         let available = self.reader.len().saturating_sub(self.offset);
         let len = u32::try_from(available).unwrap_or(u32::MAX);
         let rest = self.reader.read_at(self.offset, len).await?;
-        let frame = self.frame();
+        let frame = self.frame_position();
         Ok(TailScanner::new(&rest, frame).has_watermark_past(frame.position))
     }
 
@@ -299,11 +299,11 @@ impl<R: Reader> SegmentReader<R> {
         Ok(self.offset)
     }
 
-    async fn is_blank_from(&self, mut offset: u64) -> Result<bool> {
+    async fn is_zeroed_from(&self, mut offset: u64) -> Result<bool> {
         while offset < self.reader.len() {
             let len = READ_BYTES.min(self.reader.len() - offset);
             let bytes = self.reader.read_at(offset, len as u32).await?;
-            if !is_blank(&bytes) {
+            if !is_zeroed(&bytes) {
                 return Ok(false);
             }
             offset += len;

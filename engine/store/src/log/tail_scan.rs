@@ -4,7 +4,7 @@
 //! checksums are stored at fixed intervals: any range's checksum follows from two of them, at the cost of one interval's
 //! bytes. The search must find every valid record that carries a later watermark.
 
-use super::record::{Frame, PREFIX_BYTES, initial_checksum, peek};
+use super::record::{FramePosition, PREFIX_BYTES, initial_checksum, peek};
 use crate::crc32::Hasher;
 
 const PREFIX_INTERVAL_BYTES: usize = 512;
@@ -12,14 +12,14 @@ const PREFIX_INTERVAL_BYTES: usize = 512;
 /// Scans a segment's bytes from the first invalid record onwards.
 pub(super) struct TailScanner<'a> {
     bytes: &'a [u8],
-    frame: Frame,
+    frame: FramePosition,
     /// Element `i` is the checksum of the first `i * PREFIX_INTERVAL_BYTES` bytes.
     prefix_crcs: Vec<u32>,
 }
 
 impl<'a> TailScanner<'a> {
     /// Creates a scanner over `bytes`, which start with the invalid record at `frame`.
-    pub(super) fn new(bytes: &'a [u8], frame: Frame) -> Self {
+    pub(super) fn new(bytes: &'a [u8], frame: FramePosition) -> Self {
         let mut hasher = Hasher::new();
         let mut prefix_crcs = vec![0];
         for chunk in bytes.chunks_exact(PREFIX_INTERVAL_BYTES) {
@@ -39,7 +39,7 @@ impl<'a> TailScanner<'a> {
     }
 
     fn is_watermark_past(&self, at: usize, position: u64) -> bool {
-        let frame = Frame {
+        let frame = FramePosition {
             position: self.frame.position + at as u64,
             ..self.frame
         };
@@ -76,7 +76,7 @@ mod tests {
     use super::super::record::{LogKind, LogRecord, checksum, encode};
     use super::*;
 
-    const FRAME: Frame = Frame {
+    const FRAME: FramePosition = FramePosition {
         position: 1 << 33,
         base_time_ms: 1_700_000_000_000,
     };
@@ -94,7 +94,7 @@ mod tests {
 
     /// Embeds a record with the watermark `synced_upto` in `bytes`, at offset `at`.
     fn with_record(mut bytes: Vec<u8>, at: usize, synced_upto: u64) -> Vec<u8> {
-        let frame = Frame {
+        let frame = FramePosition {
             position: FRAME.position + at as u64,
             ..FRAME
         };

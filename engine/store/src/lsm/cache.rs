@@ -122,16 +122,16 @@ pub struct BlockCacheStats {
 pub struct BlockCache {
     blocks: Cache<Key, CachedBlock, MemoryWeighter, FixedHasher>,
     /// Fingerprints of the blocks that were recently denied admission.
-    rejected: Box<[AtomicU16]>,
+    rejected_fingerprints: Box<[AtomicU16]>,
     /// Total size of the blocks passed to `offer`; stops growing once it reaches the capacity.
     offered_bytes: AtomicU64,
     hits: Striped,
     misses: Striped,
-    /// Bytes reserved by open tables. Modified only while `reserved` is locked.
-    pinned: AtomicU64,
+    /// Bytes reserved by open tables. Modified only while `reserved_bytes` is locked.
+    pinned_bytes: AtomicU64,
     capacity_bytes: AtomicU64,
-    /// The memory deducted from the capacity of `blocks`: `pinned`, rounded up to a reservation unit.
-    reserved: Mutex<u64>,
+    /// The memory deducted from the capacity of `blocks`: `pinned_bytes`, rounded up to a reservation unit.
+    reserved_bytes: Mutex<u64>,
 }
 
 impl BlockCache {
@@ -148,15 +148,15 @@ impl BlockCache {
         let lifecycle = DefaultLifecycle::default();
         Self {
             blocks: Cache::with_options(options, MemoryWeighter, FixedHasher::default(), lifecycle),
-            rejected: (0..(expected_blocks / 4).clamp(64, 1 << 16))
+            rejected_fingerprints: (0..(expected_blocks / 4).clamp(64, 1 << 16))
                 .map(|_| AtomicU16::new(0))
                 .collect(),
             offered_bytes: AtomicU64::new(0),
             hits: Striped::default(),
             misses: Striped::default(),
-            pinned: AtomicU64::new(0),
+            pinned_bytes: AtomicU64::new(0),
             capacity_bytes: AtomicU64::new(capacity_bytes),
-            reserved: Mutex::new(0),
+            reserved_bytes: Mutex::new(0),
         }
     }
 
@@ -165,11 +165,11 @@ impl BlockCache {
     pub(crate) fn pin(&self, bytes: u64) -> bool {
         let fits = |pinned: u64| pinned + bytes <= self.capacity() / PINNED_SHARE_DIVISOR;
         // Check without the lock first: once the share is exhausted, every read takes this path.
-        if !fits(self.pinned.load(Ordering::Relaxed)) {
+        if !fits(self.pinned_bytes.load(Ordering::Relaxed)) {
             return false;
         }
-        let mut reserved = self.reserved.lock();
-        let pinned = self.pinned.load(Ordering::Relaxed);
+        let mut reserved = self.reserved_bytes.lock();
+        let pinned = self.pinned_bytes.load(Ordering::Relaxed);
         let granted = fits(pinned);
         if granted {
             self.set_pinned(&mut reserved, pinned + bytes);
@@ -179,20 +179,20 @@ impl BlockCache {
 
     /// Charges an open table's fixed overhead to the cache, regardless of the limit on pinned blocks.
     pub(crate) fn charge(&self, bytes: u64) {
-        let mut reserved = self.reserved.lock();
-        let pinned = self.pinned.load(Ordering::Relaxed) + bytes;
+        let mut reserved = self.reserved_bytes.lock();
+        let pinned = self.pinned_bytes.load(Ordering::Relaxed) + bytes;
         self.set_pinned(&mut reserved, pinned);
     }
 
     /// Releases memory that was reserved by `pin` or `charge`.
     pub(crate) fn release(&self, bytes: u64) {
-        let mut reserved = self.reserved.lock();
-        let pinned = self.pinned.load(Ordering::Relaxed);
+        let mut reserved = self.reserved_bytes.lock();
+        let pinned = self.pinned_bytes.load(Ordering::Relaxed);
         self.set_pinned(&mut reserved, pinned.saturating_sub(bytes));
     }
 
     fn set_pinned(&self, reserved: &mut u64, pinned: u64) {
-        self.pinned.store(pinned, Ordering::Relaxed);
+        self.pinned_bytes.store(pinned, Ordering::Relaxed);
         let capacity = self.capacity();
         let rounded = pinned.next_multiple_of((capacity / RESERVATION_UNITS).max(1));
         if rounded != *reserved {
@@ -207,11 +207,11 @@ impl BlockCache {
 
     /// Changes the memory limit. Blocks that are already pinned stay pinned.
     pub(crate) fn set_capacity(&self, capacity_bytes: u64) {
-        let mut reserved = self.reserved.lock();
+        let mut reserved = self.reserved_bytes.lock();
         self.capacity_bytes.store(capacity_bytes, Ordering::Relaxed);
         // No rounded value equals this sentinel, which forces `set_pinned` to apply the new capacity.
         *reserved = u64::MAX;
-        self.set_pinned(&mut reserved, self.pinned.load(Ordering::Relaxed));
+        self.set_pinned(&mut reserved, self.pinned_bytes.load(Ordering::Relaxed));
     }
 
     #[inline]
@@ -238,7 +238,8 @@ impl BlockCache {
     /// second time; otherwise random reads would spend their time evicting unused blocks.
     pub(crate) fn offer(&self, table: u64, offset: u64, block: &CachedBlock) {
         let hash = FixedHasher::default().hash_one(Key { table, offset });
-        let slot = &self.rejected[(hash >> 32) as usize % self.rejected.len()];
+        let slot =
+            &self.rejected_fingerprints[(hash >> 32) as usize % self.rejected_fingerprints.len()];
         let fingerprint = hash as u16;
         if self.offered_bytes.load(Ordering::Relaxed) < self.capacity() {
             self.offered_bytes
@@ -251,7 +252,7 @@ impl BlockCache {
 
     /// Returns the hit and miss counts and the memory usage.
     pub fn stats(&self) -> BlockCacheStats {
-        let pinned_bytes = self.pinned.load(Ordering::Relaxed);
+        let pinned_bytes = self.pinned_bytes.load(Ordering::Relaxed);
         BlockCacheStats {
             hits: self.hits.sum(),
             misses: self.misses.sum(),

@@ -8,7 +8,7 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 pub use super::span::Span;
-pub use super::table_meta::{Deadlines, TableMeta, ValuesFile, ValuesRef};
+pub use super::table_meta::{DeadlineStats, TableMeta, ValuesFile, ValuesFileRef};
 use crate::sorted::{SortedMap, SortedSet, sort_cold, sort_cold_by_key};
 use crate::storage::Object;
 use crate::{Error, Result};
@@ -50,7 +50,7 @@ pub struct Edit {
 
 impl Edit {
     /// Returns the files that the edit adds.
-    pub fn added(&self) -> Vec<Object> {
+    pub fn added_files(&self) -> Vec<Object> {
         let tables = self.add.iter().map(|(_, table)| table.id);
         let values = self.values.iter().map(|file| file.id);
         tables.chain(values).map(Object::Table).collect()
@@ -168,11 +168,11 @@ impl Levels {
     }
 
     /// Returns the tables in `level` that overlap `span`, by binary search. Not for level 0.
-    pub fn run(&self, level: usize, span: Span<'_>) -> &[Arc<TableMeta>] {
+    pub fn overlapping_run(&self, level: usize, span: Span<'_>) -> &[Arc<TableMeta>] {
         &self.levels[level][self.overlapping_indices(level, span)]
     }
 
-    /// Like [`Self::run`], but returns an owned run, or `None` if it is empty.
+    /// Like [`Self::overlapping_run`], but returns an owned run, or `None` if it is empty.
     pub(crate) fn shared_run(&self, level: usize, span: Span<'_>) -> Option<SortedRun> {
         let indices = self.overlapping_indices(level, span);
         (!indices.is_empty()).then(|| SortedRun {
@@ -192,7 +192,7 @@ impl Levels {
     /// Returns the tables in `level`, which may be 0, that overlap `span`, in the level's order.
     pub fn overlapping(&self, level: usize, span: Span<'_>) -> Vec<Arc<TableMeta>> {
         if level > 0 {
-            return self.run(level, span).to_vec();
+            return self.overlapping_run(level, span).to_vec();
         }
         let tables = self.levels[0].iter();
         let overlapping = tables.filter(|table| table.span().overlaps(span));

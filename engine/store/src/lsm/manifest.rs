@@ -15,11 +15,11 @@
 //! ```text
 //! offset
 //!      0  8 bytes   magic, "TRILMETA"
-//!      8  u32       CRC-32 (IEEE) of everything from offset 12 to the end. Here in every version
-//!     12  u32       format version. Here in every version
+//!      8  u32       CRC-32 (IEEE) of everything from offset 12 to the end. At this offset in every version
+//!     12  u32       format version. At this offset in every version
 //!     16  u128      store id
-//!     32  u8        flags: 1 host epoch known, 2 cleanly shut down, 4 staged tables; others 0
-//!     33  u128      host epoch, if flag 1
+//!     32  u8        flags: 1 boot id known, 2 cleanly shut down, 4 staged tables; others 0
+//!     33  u128      the host's boot id, if flag 1
 //!         varint    next object id
 //!         varint    last applied sequence number
 //!         varint    log start: the first segment that replay needs
@@ -89,7 +89,7 @@ const CRC_OFFSET: usize = 8;
 const VERSION_OFFSET: usize = 12;
 const BODY_OFFSET: usize = 16;
 
-const FLAG_HOST_EPOCH: u8 = 1;
+const FLAG_BOOT_ID: u8 = 1;
 const FLAG_CLEAN: u8 = 2;
 const FLAG_STAGED: u8 = 4;
 
@@ -125,8 +125,8 @@ pub struct RangeRecord {
     pub log_start_index: u64,
     /// The incarnation of this replica: a node's next replica of the range has a larger number.
     pub incarnation: u128,
-    /// The number of keys in the range, as far as counted. Signed, because it is accumulated from deltas.
-    pub keys: i64,
+    /// The number of keys in the range, before any pending recount. Signed, because it is accumulated from deltas.
+    pub key_count: i64,
     /// The ring's durable flags; not interpreted here.
     pub flags: u32,
 }
@@ -157,8 +157,8 @@ impl StagedSnapshot {
 pub struct Manifest {
     /// A random id, generated when the store was created.
     pub store_id: u128,
-    /// Identifies the host's boot during which the manifest was written, if the host provides such an id.
-    pub host_epoch: Option<u128>,
+    /// The host's boot id when the manifest was written, if the host provides one.
+    pub boot_id: Option<u128>,
     /// The next object id to allocate; all existing ids are smaller.
     pub next_object: u64,
     /// The newest sequence number that the tables contain.
@@ -168,9 +168,9 @@ pub struct Manifest {
     /// The WAL is known to be synced up to this position, so invalid data before it is corruption, not a torn tail.
     pub log_synced: LogPosition,
     /// Whether the store was closed cleanly after this manifest was written.
-    pub clean: bool,
+    pub clean_shutdown: bool,
     /// Whether records may have types. Set permanently when a node opens the store.
-    pub typed: bool,
+    pub has_value_types: bool,
     /// One record per range, sorted by range id.
     pub ranges: Vec<RangeRecord>,
     /// The store's settings, encoded by their owner and opaque here.
@@ -187,7 +187,7 @@ impl Manifest {
         let mut out = Vec::with_capacity(256 + self.levels.all().count() * 96);
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&[0; VERSION_OFFSET - CRC_OFFSET]);
-        let version = if self.typed {
+        let version = if self.has_value_types {
             FORMAT_VERSION
         } else {
             UNTYPED_VERSION
@@ -212,7 +212,7 @@ impl Manifest {
         let (version, body) = check_envelope(blob)?;
         let mut input = Decoder::new(body);
         let mut manifest = Self::decode_body(&mut input)?;
-        manifest.typed = version > UNTYPED_VERSION;
+        manifest.has_value_types = version > UNTYPED_VERSION;
         if !input.is_empty() {
             let offset = (blob.len() - input.rest().len()) as u64;
             return Err(corrupt("trailing bytes").at(offset));
@@ -241,11 +241,11 @@ impl Manifest {
     fn put_store_fields(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.store_id.to_le_bytes());
         let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
-        let clean = flag(FLAG_CLEAN, self.clean);
-        let epoch = flag(FLAG_HOST_EPOCH, self.host_epoch.is_some());
+        let clean = flag(FLAG_CLEAN, self.clean_shutdown);
+        let epoch = flag(FLAG_BOOT_ID, self.boot_id.is_some());
         let staged = flag(FLAG_STAGED, !self.staged.is_empty());
         out.push(clean | epoch | staged);
-        if let Some(epoch) = self.host_epoch {
+        if let Some(epoch) = self.boot_id {
             out.extend_from_slice(&epoch.to_le_bytes());
         }
         for number in [
@@ -266,12 +266,12 @@ impl Manifest {
             ..Self::default()
         };
         let flags = require(input.u8(), "flags")?;
-        if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH | FLAG_STAGED) != 0 {
+        if flags & !(FLAG_CLEAN | FLAG_BOOT_ID | FLAG_STAGED) != 0 {
             return Err(corrupt("unknown flags"));
         }
-        manifest.clean = flags & FLAG_CLEAN != 0;
-        if flags & FLAG_HOST_EPOCH != 0 {
-            manifest.host_epoch = Some(require(input.u128(), "host epoch")?);
+        manifest.clean_shutdown = flags & FLAG_CLEAN != 0;
+        if flags & FLAG_BOOT_ID != 0 {
+            manifest.boot_id = Some(require(input.u128(), "host epoch")?);
         }
         manifest.next_object = take_u64(input, "next object id")?;
         manifest.applied_seq = take_u64(input, "applied sequence number")?;
@@ -356,7 +356,7 @@ fn put_range(out: &mut Vec<u8>, range: &RangeRecord) {
     put_varint(out, range.log_start_index);
     put_varint(out, (range.incarnation >> 64) as u64);
     put_varint(out, range.incarnation as u64);
-    put_signed(out, range.keys);
+    put_signed(out, range.key_count);
     put_varint(out, u64::from(range.flags));
 }
 
@@ -376,7 +376,7 @@ fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
         log_start_index: take_u64(input, "log start index")?,
         incarnation: u128::from(take_u64(input, "incarnation")?) << 64
             | u128::from(take_u64(input, "incarnation")?),
-        keys: require(input.signed(), "number of keys")?,
+        key_count: require(input.signed(), "number of keys")?,
         flags: take_u32(input, "range flags")?,
     })
 }

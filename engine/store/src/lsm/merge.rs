@@ -18,7 +18,7 @@ pub struct MergeCursor<C> {
     /// A heap of the children that are positioned on a record, with the next in merge order on top.
     heap: Vec<usize>,
     /// The heap slot of the runner-up, 1 or 2; 0 if the heap has no second child.
-    second: usize,
+    runner_up: usize,
     /// Whether a comparison has found a duplicate record since the last seek.
     has_duplicates: bool,
 }
@@ -31,7 +31,7 @@ impl<C: Cursor> MergeCursor<C> {
             heap: Vec::with_capacity(children.len()),
             children,
             direction,
-            second: 0,
+            runner_up: 0,
             has_duplicates: false,
         }
     }
@@ -53,8 +53,8 @@ impl<C: Cursor> MergeCursor<C> {
             Ordering::Less => true,
             Ordering::Greater => false,
             Ordering::Equal => {
-                // Duplicates are always compared with each other before they reach the top, so no check is needed until
-                // then.
+                // Duplicates are always compared with each other before they reach the top, so the duplicate check can be
+                // skipped until this flag is set.
                 self.has_duplicates = true;
                 a < b
             }
@@ -72,7 +72,7 @@ impl<C: Cursor> MergeCursor<C> {
         for slot in (0..self.heap.len() / 2).rev() {
             self.sift_down(slot);
         }
-        self.find_second();
+        self.find_runner_up();
         self.skip_duplicates()
     }
 
@@ -93,8 +93,8 @@ impl<C: Cursor> MergeCursor<C> {
         }
     }
 
-    fn find_second(&mut self) {
-        self.second = match self.heap.len() {
+    fn find_runner_up(&mut self) {
+        self.runner_up = match self.heap.len() {
             0 | 1 => 0,
             2 => 1,
             _ if self.precedes(2, 1) => 2,
@@ -104,12 +104,12 @@ impl<C: Cursor> MergeCursor<C> {
 
     /// Restores the heap order after the top child has advanced.
     fn fix_top(&mut self) {
-        if self.second == 0 || self.precedes(0, self.second) {
+        if self.runner_up == 0 || self.precedes(0, self.runner_up) {
             return;
         }
-        self.heap.swap(0, self.second);
-        self.sift_down(self.second);
-        self.find_second();
+        self.heap.swap(0, self.runner_up);
+        self.sift_down(self.runner_up);
+        self.find_runner_up();
     }
 
     /// Removes the exhausted child in `slot` from the heap.
@@ -118,25 +118,25 @@ impl<C: Cursor> MergeCursor<C> {
         if slot < self.heap.len() {
             self.sift_down(slot);
         }
-        self.find_second();
+        self.find_runner_up();
     }
 
     /// Advances the other children past duplicates of the top record.
     fn skip_duplicates(&mut self) -> Result<Position> {
-        while self.has_duplicates && self.second != 0 {
-            let (top, other) = (self.heap[0], self.heap[self.second]);
+        while self.has_duplicates && self.runner_up != 0 {
+            let (top, other) = (self.heap[0], self.heap[self.runner_up]);
             if self.compare(top, other) != Ordering::Equal {
                 break;
             }
             match self.step_child(other)? {
-                Position::Record => self.sift_down(self.second),
+                Position::Record => self.sift_down(self.runner_up),
                 Position::End => {
-                    self.drop_slot(self.second);
+                    self.drop_slot(self.runner_up);
                     continue;
                 }
                 Position::Refill => return Ok(Position::Refill),
             }
-            self.find_second();
+            self.find_runner_up();
         }
         Ok(self.position())
     }

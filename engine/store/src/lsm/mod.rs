@@ -1,4 +1,4 @@
-//! Layer 2: a log-structured merge tree of immutable sorted tables.
+//! A log-structured merge tree of immutable sorted tables.
 
 pub mod cache;
 pub mod compaction;

@@ -103,7 +103,7 @@ impl RangeDeletes {
 
     /// Whether every key in `span` is covered by a delete newer than `record_seq` and no newer than `max_seq`. If so,
     /// readers at `max_seq` or later see no record in `span` up to `record_seq`.
-    pub fn covers_whole(&self, span: Span<'_>, max_seq: u64, record_seq: u64) -> bool {
+    pub fn covers_span(&self, span: Span<'_>, max_seq: u64, record_seq: u64) -> bool {
         match self.skip_forward(span.start, max_seq, record_seq) {
             Skip::Nothing => false,
             Skip::ToEnd => true,
@@ -297,7 +297,7 @@ mod tests {
         let set = RangeDeletes::default();
         assert!(set.is_empty());
         assert_eq!(set.covering_seq(b"a", u64::MAX), 0);
-        assert!(!set.covers_whole(Span::ALL, u64::MAX, 0));
+        assert!(!set.covers_span(Span::ALL, u64::MAX, 0));
         assert_eq!(set.clip(b"", None), []);
     }
 
@@ -326,7 +326,7 @@ mod tests {
         assert_eq!(set.skip_forward(&[12], u64::MAX, 0), Skip::Nothing);
         assert_eq!(set.skip_backward(&[11], u64::MAX, 2), Skip::To(&[1]));
         assert_eq!(set.skip_backward(&[11], u64::MAX, 3), Skip::Nothing);
-        let covers_upto = |end| set.covers_whole(Span { start: &[1], end }, u64::MAX, 6);
+        let covers_upto = |end| set.covers_span(Span { start: &[1], end }, u64::MAX, 6);
         assert!(covers_upto(Bound::Excluded(&[9])));
         assert!(!covers_upto(Bound::Included(&[9])));
     }

@@ -9,7 +9,7 @@ use crate::{Error, Result};
 
 /// A summary of the deadlines of a table's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Deadlines {
+pub struct DeadlineStats {
     /// The number of records with a deadline.
     pub count: u64,
     /// The earliest deadline; 0 if there is none.
@@ -18,9 +18,9 @@ pub struct Deadlines {
     pub max_ms: u64,
 }
 
-impl Deadlines {
+impl DeadlineStats {
     /// Estimates the number of records expired at `now_ms`, assuming uniformly distributed deadlines.
-    pub fn expired(&self, now_ms: u64) -> u64 {
+    pub fn estimate_expired(&self, now_ms: u64) -> u64 {
         if self.count == 0 || now_ms < self.min_ms {
             return 0;
         }
@@ -35,7 +35,7 @@ impl Deadlines {
 
 /// A table's references to one values file, as a byte total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValuesRef {
+pub struct ValuesFileRef {
     /// The file's object id.
     pub id: u64,
     /// The bytes in the file that the table's records reference.
@@ -47,7 +47,7 @@ pub struct ValuesRef {
 pub struct ValuesFile {
     /// The file's object id, from the same counter as table ids.
     pub id: u64,
-    /// The total stored size of the file's values, counted like [`ValuesRef::bytes`].
+    /// The total stored size of the file's values, counted like [`ValuesFileRef::bytes`].
     pub bytes: u64,
 }
 
@@ -74,9 +74,9 @@ pub struct TableMeta {
     /// The number of range deletes.
     pub range_deletes: u64,
     /// A summary of the records' deadlines.
-    pub deadlines: Deadlines,
+    pub deadlines: DeadlineStats,
     /// The values files that the table references, sorted by id.
-    pub values: Vec<ValuesRef>,
+    pub values: Vec<ValuesFileRef>,
 }
 
 impl TableMeta {
@@ -116,14 +116,14 @@ mod tests {
 
     #[test]
     fn expired_records_are_estimated() {
-        let deadlines = Deadlines {
+        let deadlines = DeadlineStats {
             count: 100,
             min_ms: 1000,
             max_ms: 2000,
         };
-        assert_eq!(deadlines.expired(999), 0);
-        assert_eq!(deadlines.expired(1500), 50);
-        assert_eq!(deadlines.expired(2000), 100);
-        assert_eq!(Deadlines::default().expired(5), 0);
+        assert_eq!(deadlines.estimate_expired(999), 0);
+        assert_eq!(deadlines.estimate_expired(1500), 50);
+        assert_eq!(deadlines.estimate_expired(2000), 100);
+        assert_eq!(DeadlineStats::default().estimate_expired(5), 0);
     }
 }

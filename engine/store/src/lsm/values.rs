@@ -224,7 +224,7 @@ impl<R: Reader> ValuesReader<R> {
 
     /// Reads the referenced value and verifies its checksum.
     pub async fn get(&self, reference: &ValueRef) -> Result<Bytes> {
-        if let Some(value) = self.get_now(reference) {
+        if let Some(value) = self.try_get(reference) {
             return value;
         }
         let len = self.check(reference)?;
@@ -234,7 +234,7 @@ impl<R: Reader> ValuesReader<R> {
     }
 
     /// A non-blocking [`Self::get`]. Returns `None` if the value would have to be read from disk.
-    pub fn get_now(&self, reference: &ValueRef) -> Option<Result<Bytes>> {
+    pub fn try_get(&self, reference: &ValueRef) -> Option<Result<Bytes>> {
         let len = match self.check(reference) {
             Ok(len) => len,
             Err(error) => return Some(Err(error)),

@@ -41,7 +41,7 @@ pub struct VisibleCursor<C> {
     /// The number of older versions of the saved key that were skipped.
     skipped: u32,
     /// The position of the previous key among the range deletes.
-    hint: usize,
+    fragment_hint: usize,
     /// Whether the scan also returns deleted and expired keys.
     pub include_dead: bool,
 }
@@ -106,14 +106,14 @@ impl<C: Cursor> VisibleCursor<C> {
             },
             has_saved: false,
             skipped: 0,
-            hint: 0,
+            fragment_hint: 0,
             include_dead: false,
         }
     }
 
     /// Advances without blocking. If the result is `Refill`, await [`VisibleCursor::refill`]. `End` is final.
     #[inline]
-    pub fn advance_now(&mut self) -> Result<Position> {
+    pub fn try_advance(&mut self) -> Result<Position> {
         let result = match self.state {
             State::Unpositioned => self.seek_to_start(),
             State::Consumed => self.cursor.step(),
@@ -138,7 +138,7 @@ impl<C: Cursor> VisibleCursor<C> {
 
     /// Advances and returns the next record, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Record<'_>>> {
-        let mut position = self.advance_now()?;
+        let mut position = self.try_advance()?;
         if position == Position::Refill {
             position = self.refill().await?;
         }
@@ -160,7 +160,7 @@ impl<C: Cursor> VisibleCursor<C> {
             Direction::Forward => self.cursor.record(),
             Direction::Backward => self.saved.record(),
         };
-        is_live(&self.view, &mut self.hint, record)
+        is_live(&self.view, &mut self.fragment_hint, record)
     }
 
     /// Narrows the view to the keys at or after `key` (backward: strictly before it), and restarts before the first of
@@ -229,7 +229,7 @@ impl<C: Cursor> VisibleCursor<C> {
                 self.saved.key.extend_from_slice(record.key);
                 self.has_saved = true;
                 self.skipped = 0;
-                if self.include_dead || is_live(&self.view, &mut self.hint, record) {
+                if self.include_dead || is_live(&self.view, &mut self.fragment_hint, record) {
                     self.state = State::Consumed;
                     return Ok(Position::Record);
                 }
@@ -264,7 +264,7 @@ impl<C: Cursor> VisibleCursor<C> {
                     if self.has_saved && record.key != self.saved.key {
                         self.has_saved = false;
                         if self.include_dead
-                            || is_live(&self.view, &mut self.hint, self.saved.record())
+                            || is_live(&self.view, &mut self.fragment_hint, self.saved.record())
                         {
                             self.state = State::Unexamined;
                             return Ok(Position::Record);
@@ -327,7 +327,7 @@ mod tests {
         while let Some(record) = block_on(visible.next()).unwrap() {
             records.push(record.into());
         }
-        assert_eq!(visible.advance_now().unwrap(), Position::End);
+        assert_eq!(visible.try_advance().unwrap(), Position::End);
         records
     }
 
@@ -391,9 +391,9 @@ mod tests {
         ];
         let cursor = VecCursor::new(records, Direction::Forward, 0).failing_at(2);
         let mut visible = VisibleCursor::new(cursor, Direction::Forward, view(9));
-        assert_eq!(visible.advance_now().unwrap(), Position::Record);
-        assert!(visible.advance_now().is_err());
-        assert_eq!(visible.advance_now().unwrap(), Position::End);
+        assert_eq!(visible.try_advance().unwrap(), Position::Record);
+        assert!(visible.try_advance().is_err());
+        assert_eq!(visible.try_advance().unwrap(), Position::End);
     }
 
     #[test]

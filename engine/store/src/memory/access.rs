@@ -68,14 +68,14 @@ impl Entry {
 #[derive(Default)]
 struct Clock {
     ticks: AtomicU64,
-    /// The time at the last call of [`Self::follow_time`], in units of [`TICK_MS`].
+    /// The time at the last call of [`Self::advance_to`], in units of [`TICK_MS`].
     period: AtomicU64,
     insertions: AtomicU64,
     insertions_per_tick: AtomicU64,
 }
 
 impl Clock {
-    fn follow_time(&self, now_ms: u64) {
+    fn advance_to(&self, now_ms: u64) {
         let period = now_ms / TICK_MS;
         if self.period.swap(period, Relaxed) != period {
             self.ticks.fetch_add(1, Relaxed);
@@ -110,7 +110,7 @@ impl AccessTable {
         let capacity = entries.as_ref().map_or(0, |entries| entries.len() as u64);
         let per_tick = keys.min(capacity) / TICKS_PER_TURNOVER;
         self.clock.insertions_per_tick.store(per_tick, Relaxed);
-        self.clock.follow_time(now_ms);
+        self.clock.advance_to(now_ms);
         self.order.store(order as u8, Relaxed);
     }
 

@@ -12,9 +12,9 @@ use crate::prefetch::prefetch;
 use crate::record::{Kind, MAX_KEY_BYTES, MAX_SEQ, Record};
 use crate::{Error, ErrorKind, Result};
 
-/// Flag in [`Chunk::live`]: the chunk belongs to a memtable.
+/// Flag in [`Chunk::live_counts`]: the chunk belongs to a memtable.
 const OWNED: u64 = 1 << 63;
-/// Increment of [`Chunk::live`] for a record that is not a tombstone. The lower bits count all records.
+/// Increment of [`Chunk::live_counts`] for a record that is not a tombstone. The lower bits count all records.
 const VALUE_WEIGHT: u64 = 1 << 32;
 
 const WRITE_PREFETCH_BYTES: usize = 2048;
@@ -25,10 +25,10 @@ pub(super) struct Chunk {
     /// Words written so far.
     used: AtomicUsize,
     /// The sum of [`weight`] over the records that a hash table slot may point to, plus the [`OWNED`] flag.
-    live: AtomicU64,
+    live_counts: AtomicU64,
 }
 
-/// A record's contribution to [`Chunk::live`]. Both counts share a word, so that one atomic operation updates them.
+/// A record's contribution to [`Chunk::live_counts`]. Both counts share a word, so that one atomic operation updates them.
 #[inline]
 fn weight(header: Header) -> u64 {
     1 + VALUE_WEIGHT * u64::from(header.kind() != Some(Kind::Delete))
@@ -39,7 +39,7 @@ pub(super) struct Arena {
     chunks: Box<[Chunk]>,
     chunk_shift: u32,
     /// The number of records in owned chunks that have, or will have, a hash table slot.
-    dirty: AtomicUsize,
+    dirty_count: AtomicUsize,
 }
 
 impl Arena {
@@ -53,13 +53,13 @@ impl Arena {
         let chunk = |_| Chunk {
             owner: AtomicU64::new(0),
             used: AtomicUsize::new(0),
-            live: AtomicU64::new(0),
+            live_counts: AtomicU64::new(0),
         };
         Ok(Self {
             words: Region::new(count * chunk_words)?,
             chunks: (0..count).map(chunk).collect(),
             chunk_shift: chunk_words.ilog2(),
-            dirty: AtomicUsize::new(0),
+            dirty_count: AtomicUsize::new(0),
         })
     }
 
@@ -79,8 +79,8 @@ impl Arena {
         1 << self.chunk_shift
     }
 
-    pub(super) fn dirty(&self) -> usize {
-        self.dirty.load(Ordering::Relaxed)
+    pub(super) fn dirty_count(&self) -> usize {
+        self.dirty_count.load(Ordering::Relaxed)
     }
 
     /// Returns the record's size in words, or `None` if no chunk can hold it.
@@ -107,26 +107,33 @@ impl Arena {
         chunk.used.store(0, Ordering::Relaxed);
         chunk.owner.store(owner.unwrap_or(0), Ordering::Relaxed);
         let live = if owner.is_some() { OWNED } else { 0 };
-        chunk.live.store(live, Ordering::Relaxed);
+        chunk.live_counts.store(live, Ordering::Relaxed);
     }
 
     /// Clears a chunk's owner. Returns whether the chunk contains any record.
-    pub(super) fn disown(&self, chunk: u32) -> bool {
+    pub(super) fn clear_owner(&self, chunk: u32) -> bool {
         let chunk = &self.chunks[chunk as usize];
         chunk.owner.store(0, Ordering::Relaxed);
-        let live = chunk.live.fetch_and(!OWNED, Ordering::AcqRel) % VALUE_WEIGHT;
-        self.dirty.fetch_sub(live as usize, Ordering::Relaxed);
+        let live = chunk.live_counts.fetch_and(!OWNED, Ordering::AcqRel) % VALUE_WEIGHT;
+        self.dirty_count.fetch_sub(live as usize, Ordering::Relaxed);
         chunk.used.load(Ordering::Relaxed) != 0
     }
 
     /// Whether any slot may still point into the chunk.
     pub(super) fn is_live(&self, chunk: u32) -> bool {
-        self.chunks[chunk as usize].live.load(Ordering::Acquire) & !OWNED != 0
+        self.chunks[chunk as usize]
+            .live_counts
+            .load(Ordering::Acquire)
+            & !OWNED
+            != 0
     }
 
     /// Whether the chunk belongs to no memtable and has no live values. Tombstones may remain.
     pub(super) fn is_garbage(&self, chunk: u32) -> bool {
-        self.chunks[chunk as usize].live.load(Ordering::Relaxed) < VALUE_WEIGHT
+        self.chunks[chunk as usize]
+            .live_counts
+            .load(Ordering::Relaxed)
+            < VALUE_WEIGHT
     }
 
     #[inline]
@@ -157,7 +164,7 @@ impl Arena {
     pub(super) fn overwrite(&self, addr: Addr, header: Header, record: &Record<'_>) {
         let change = weight(header).wrapping_sub(weight(self.header(addr)));
         if change != 0 {
-            let live = &self.chunk_of(addr).live;
+            let live = &self.chunk_of(addr).live_counts;
             live.fetch_add(change, Ordering::Relaxed);
         }
         store_all_but_key(&self.words[addr.index()..], header, record);
@@ -182,7 +189,7 @@ impl Arena {
     fn begin_append(&self, chunk: u32, words: usize) -> (Addr, &[AtomicU64]) {
         let used = self.chunks[chunk as usize].used.load(Ordering::Relaxed);
         let index = ((chunk as usize) << self.chunk_shift) + used;
-        // The next locked instruction waits for the stores to the record, so their cache lines must be loaded by then.
+        // Prefetch for later appends: the next atomic read-modify-write stalls until the record's stores have completed.
         let addr = Addr::new(index, words);
         let ahead = self.pointer(addr).wrapping_add(WRITE_PREFETCH_BYTES);
         for offset in (0..WRITE_PREFETCH_BYTES.min(words * 8)).step_by(64) {
@@ -197,8 +204,13 @@ impl Arena {
     fn finish_append(&self, chunk: u32, header: Header, words: usize) {
         let chunk = &self.chunks[chunk as usize];
         let used = chunk.used.load(Ordering::Relaxed);
-        if chunk.live.fetch_add(weight(header), Ordering::Relaxed) & OWNED != 0 {
-            self.dirty.fetch_add(1, Ordering::Relaxed);
+        if chunk
+            .live_counts
+            .fetch_add(weight(header), Ordering::Relaxed)
+            & OWNED
+            != 0
+        {
+            self.dirty_count.fetch_add(1, Ordering::Relaxed);
         }
         chunk.used.store(used + words, Ordering::Release);
     }
@@ -214,8 +226,14 @@ impl Arena {
     #[inline]
     pub(super) fn unlink(&self, addr: Addr) {
         let weight = weight(self.header(addr));
-        if self.chunk_of(addr).live.fetch_sub(weight, Ordering::AcqRel) & OWNED != 0 {
-            self.dirty.fetch_sub(1, Ordering::Relaxed);
+        if self
+            .chunk_of(addr)
+            .live_counts
+            .fetch_sub(weight, Ordering::AcqRel)
+            & OWNED
+            != 0
+        {
+            self.dirty_count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use super::spill::Spill;
+use super::spill::SpillArea;
 use super::{Addr, Memory};
 use crate::prefetch::prefetch;
 #[cfg(test)]
@@ -48,10 +48,10 @@ impl Memory {
                 memory: Arc::clone(self),
                 owner,
                 allocated: Mutex::new(Vec::new()),
-                spill: Spill::default(),
+                spill: SpillArea::default(),
             }),
             current: None,
-            spilled: 0,
+            spilled_count: 0,
         }
     }
 
@@ -63,20 +63,20 @@ impl Memory {
         }
         let chunk = lists.free.pop()?;
         lists.first_untouched = lists.first_untouched.max(chunk + 1);
-        self.free.store(lists.free.len(), Ordering::Relaxed);
+        self.free_count.store(lists.free.len(), Ordering::Relaxed);
         Some(chunk)
     }
 
     pub(super) fn push_free(&self, chunk: u32) {
         let mut lists = self.lists.lock();
         lists.free.push(chunk);
-        self.free.store(lists.free.len(), Ordering::Relaxed);
+        self.free_count.store(lists.free.len(), Ordering::Relaxed);
     }
 }
 
 /// The outcome of [`ChunkSet::overwrite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Overwrite {
+pub enum OverwriteResult {
     /// The record was written.
     Done,
     /// The record was not written.
@@ -90,7 +90,7 @@ pub struct ChunkSet {
     chunks: Arc<SharedChunks>,
     current: Option<u32>,
     /// The number of records that have spilled.
-    spilled: usize,
+    spilled_count: usize,
 }
 
 impl ChunkSet {
@@ -106,7 +106,7 @@ impl ChunkSet {
         let memory = &*self.chunks.memory;
         let words = memory.arena.words_of(record)? + usize::from(slack_bytes / 8);
         let words = words.min(memory.arena.chunk_words());
-        if memory.arena.dirty() >= memory.max_used_slots {
+        if memory.arena.dirty_count() >= memory.max_used_slots {
             return None;
         }
         let chunk = match self.current {
@@ -130,12 +130,17 @@ impl ChunkSet {
     /// No value newer than `floor` may currently be borrowed from [`SharedChunks::record`], and every later borrower must
     /// have synchronised with this write.
     #[inline]
-    pub unsafe fn overwrite(&mut self, hash: u64, record: &Record<'_>, floor: u64) -> Overwrite {
+    pub unsafe fn overwrite(
+        &mut self,
+        hash: u64,
+        record: &Record<'_>,
+        floor: u64,
+    ) -> OverwriteResult {
         let (table, arena) = (&self.chunks.memory.table, &self.chunks.memory.arena);
         let home = table.lock(hash);
         let found = home.find(|addr| arena.has_key(addr, arena.header(addr), record.key));
         let Some(addr) = found.and_then(|found| found.contents.addr()) else {
-            return Overwrite::Declined;
+            return OverwriteResult::Declined;
         };
         let old = arena.header(addr);
         // A flush finds separated values through their records, so those records must be preserved.
@@ -145,10 +150,10 @@ impl ChunkSet {
         match old.overwritten_by(record).filter(|_| is_mutable) {
             Some(header) => {
                 arena.overwrite(addr, header, record);
-                Overwrite::Done
+                OverwriteResult::Done
             }
-            None if old.value_len() != record.value.len() => Overwrite::Resized,
-            None => Overwrite::Declined,
+            None if old.value_len() != record.value.len() => OverwriteResult::Resized,
+            None => OverwriteResult::Declined,
         }
     }
 
@@ -156,12 +161,12 @@ impl ChunkSet {
     /// published: until this set is released, probes that miss return [`Probe::Newer`](super::Probe::Newer).
     #[cold]
     pub fn spill(&mut self, hash: u64, record: &Record<'_>) -> Addr {
-        let (memory, index) = (&*self.chunks.memory, self.spilled);
+        let (memory, index) = (&*self.chunks.memory, self.spilled_count);
         if index == 0 {
-            memory.spilling.fetch_add(1, Ordering::SeqCst);
+            memory.spilling_set_count.fetch_add(1, Ordering::SeqCst);
         }
         self.chunks.spill.insert(index, record);
-        self.spilled += 1;
+        self.spilled_count += 1;
         memory.remove_older(hash, record);
         Addr::of_spilled(index)
     }
@@ -180,7 +185,7 @@ pub struct SharedChunks {
     memory: Arc<Memory>,
     owner: u64,
     allocated: Mutex<Vec<u32>>,
-    spill: Spill,
+    spill: SpillArea,
 }
 
 impl SharedChunks {
@@ -245,12 +250,12 @@ impl Drop for SharedChunks {
     fn drop(&mut self) {
         let memory = &*self.memory;
         if !self.spill.is_empty() {
-            memory.spilling.fetch_sub(1, Ordering::Release);
+            memory.spilling_set_count.fetch_sub(1, Ordering::Release);
         }
         let mut lists = memory.lists.lock();
         for &chunk in self.allocated.get_mut().iter() {
             // Even a chunk without live records must go through eviction, because a sweep may be reading it.
-            let has_records = memory.arena.disown(chunk);
+            let has_records = memory.arena.clear_owner(chunk);
             if has_records {
                 lists.clean.push_back(chunk);
             } else {
@@ -261,6 +266,6 @@ impl Drop for SharedChunks {
         let is_garbage = |chunk: &u32| memory.arena.is_garbage(*chunk);
         let (garbage, live): (Vec<u32>, _) = lists.clean.drain(..).partition(is_garbage);
         lists.clean.extend(garbage.into_iter().chain(live));
-        memory.free.store(lists.free.len(), Ordering::Relaxed);
+        memory.free_count.store(lists.free.len(), Ordering::Relaxed);
     }
 }

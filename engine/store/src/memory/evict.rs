@@ -29,8 +29,8 @@ impl Memory {
     /// Allocates a chunk for a memtable, evicting if necessary. If possible, one chunk is left free for second-chance
     /// copies.
     pub(super) fn allocate_chunk(&self) -> Option<u32> {
-        // Reuse garbage before untouched memory, or a short queue would eventually touch the whole arena. A queue workload
-        // leaves only tombstones, which as cache entries would fill the budget and evict other keys.
+        // Reuse garbage chunks before untouched memory. A queue workload leaves only tombstones, so even a short queue
+        // would otherwise touch the whole arena, fill the budget with cached tombstones and evict other keys.
         let next_to_evict = self.lists.lock().clean.front().copied();
         if next_to_evict.is_some_and(|chunk| self.arena.is_garbage(chunk))
             && let Some(mut filler) = self.filler.try_lock()
@@ -61,9 +61,9 @@ impl Memory {
         // Only the first evictions spare recently read records, so that the loop terminates.
         let mut second_chances = 4;
         // Free slightly more than needed, to avoid evicting again immediately.
-        while self.table.used() >= self.max_used_slots - self.max_used_slots / 64 {
+        while self.table.used_slots() >= self.max_used_slots - self.max_used_slots / 64 {
             if !self.evict_oldest(filler, second_chances > 0) && !self.evict_oldest(filler, false) {
-                return self.table.used() < self.max_used_slots;
+                return self.table.used_slots() < self.max_used_slots;
             }
             second_chances -= i32::from(second_chances > 0);
         }
@@ -77,7 +77,7 @@ impl Memory {
         // The chunk being filled is the last resort.
         let (chunk, keep_referenced) = match oldest {
             Some(chunk) => (chunk, keep_referenced),
-            None if keep_referenced && self.free.load(Ordering::Relaxed) > 0 => return false,
+            None if keep_referenced && self.free_count.load(Ordering::Relaxed) > 0 => return false,
             None => match filler.chunk.take() {
                 Some(chunk) => (chunk, false),
                 None => return false,
@@ -127,7 +127,7 @@ impl Memory {
     ) {
         let mut home = self.table.lock(hash);
         let Some(found) = home.find(|other| other == addr) else {
-            // The record was replaced. The lock was still required: see `Arena::unlink`.
+            // A newer version has replaced the record. Locking the bucket was still necessary: see `Arena::unlink`.
             return;
         };
         let words = header.words();

@@ -63,19 +63,22 @@ impl Memory {
 
     /// Whether one more record can be cached with little or no eviction.
     fn has_free_space(&self) -> bool {
-        self.free.load(Ordering::Relaxed) > 1 && self.table.used() < self.max_used_slots
+        self.free_count.load(Ordering::Relaxed) > 1 && self.table.used_slots() < self.max_used_slots
     }
 
     /// Evicts until there is a spare slot and space for the record. Returns `None` if no slot can be freed.
     fn evict_for_fill(&self, filler: &mut CacheFiller, words: usize) -> Option<()> {
-        if self.table.used() >= self.max_used_slots && !self.evict_for_slots(filler) {
+        if self.table.used_slots() >= self.max_used_slots && !self.evict_for_slots(filler) {
             return None;
         }
         loop {
             let has_space = |chunk| self.arena.free_words(chunk) >= words;
             let fits = filler.chunk.is_some_and(has_space);
-            // The second free chunk is for the next eviction's copies.
-            if fits || self.free.load(Ordering::Relaxed) > 1 || !self.evict_oldest(filler, true) {
+            // Stop at two free chunks: one for this fill, and one for the next eviction's second-chance copies.
+            if fits
+                || self.free_count.load(Ordering::Relaxed) > 1
+                || !self.evict_oldest(filler, true)
+            {
                 return Some(());
             }
         }

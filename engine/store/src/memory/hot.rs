@@ -88,8 +88,8 @@ impl Memory {
 
     /// Whether one more record can be preloaded, without any eviction.
     pub fn can_preload(&self) -> bool {
-        self.free.load(Ordering::Relaxed) > self.reserved_chunks()
-            && self.table.used() < self.max_used_slots / 4 * 3
+        self.free_count.load(Ordering::Relaxed) > self.reserved_chunks()
+            && self.table.used_slots() < self.max_used_slots / 4 * 3
     }
 
     /// The number of chunks that preloading leaves free. A fill does not evict while more than one is free.

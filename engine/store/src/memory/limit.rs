@@ -19,7 +19,7 @@ impl Memory {
         let still_released = lists.released.len().min(total - max_chunks);
         let reacquired = lists.released.split_off(still_released);
         lists.free.extend(reacquired);
-        self.free.store(lists.free.len(), Ordering::Relaxed);
+        self.free_count.store(lists.free.len(), Ordering::Relaxed);
         max_chunks * self.chunk_bytes()
     }
 
@@ -33,7 +33,7 @@ impl Memory {
             // Leave one chunk for an eviction's copies. The first chunks have been free the longest, or were never used.
             let count = needed.min(lists.free.len().saturating_sub(1));
             let chunks: Vec<u32> = lists.free.drain(..count).collect();
-            self.free.store(lists.free.len(), Ordering::Relaxed);
+            self.free_count.store(lists.free.len(), Ordering::Relaxed);
             (chunks, count == needed)
         };
         for &chunk in &chunks {

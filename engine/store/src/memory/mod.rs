@@ -1,4 +1,4 @@
-//! Layer 1: a hash table over an arena of records, both of a fixed size and allocated once.
+//! A hash table over an arena of records, both of a fixed size and allocated once.
 //!
 //! The hash table is both a cache of the LSM tree and the index of unflushed records: for every key with a version in a
 //! memtable, it points at the newest one. Memtable records are *dirty* and cannot be evicted. Once their memtable is
@@ -65,7 +65,7 @@ use crate::{Error, ErrorKind, Result};
 pub use access::AccessOrder;
 pub(crate) use access::AccessTable;
 pub use budget::Budget;
-pub use chunk_set::{ChunkSet, Overwrite, SharedChunks};
+pub use chunk_set::{ChunkSet, OverwriteResult, SharedChunks};
 pub use hot::HotKey;
 pub use layout::Addr;
 pub use probe::{Probe, ValueSink};
@@ -85,7 +85,7 @@ pub struct Memory {
     doorkeeper: Doorkeeper,
     lists: Mutex<ChunkLists>,
     /// The length of the free list, readable without the lock.
-    free: AtomicUsize,
+    free_count: AtomicUsize,
     filler: Mutex<CacheFiller>,
     /// The newest sequence number ever removed from the table. A reader at or after it that finds a version in the LSM tree
     /// has found the newest one.
@@ -96,7 +96,7 @@ pub struct Memory {
     max_chunks: AtomicUsize,
     next_owner: AtomicU64,
     /// The number of chunk sets that have spilled records.
-    spilling: AtomicUsize,
+    spilling_set_count: AtomicUsize,
     counters: Counters,
 }
 
@@ -179,12 +179,12 @@ impl Memory {
             arena,
             doorkeeper: Doorkeeper::new(doorkeeper_entries)?,
             lists: Mutex::new(ChunkLists::all_free(chunks)),
-            free: AtomicUsize::new(chunks as usize),
+            free_count: AtomicUsize::new(chunks as usize),
             filler: Mutex::new(CacheFiller::default()),
             newest_removed_seq: AtomicU64::new(0),
             max_chunks: AtomicUsize::new(chunks as usize),
             next_owner: AtomicU64::new(1),
-            spilling: AtomicUsize::new(0),
+            spilling_set_count: AtomicUsize::new(0),
             counters: Counters::default(),
         }))
     }
@@ -199,7 +199,7 @@ impl Memory {
     ///
     /// Returns `None` only if every slot holds a memtable record, which [`ChunkSet::write`] prevents.
     pub fn publish(&self, hash: u64, addr: Addr) -> Option<PreviousVersion> {
-        if self.table.used() >= self.max_used_slots {
+        if self.table.used_slots() >= self.max_used_slots {
             self.reclaim_slots();
         }
         let header = self.arena.header(addr);
@@ -234,7 +234,7 @@ impl Memory {
     /// Whether memtables have spilled records, which the hash table does not index.
     #[inline]
     fn is_spilling(&self) -> bool {
-        self.spilling.load(Ordering::Acquire) > 0
+        self.spilling_set_count.load(Ordering::Acquire) > 0
     }
 
     /// Removes the entry of a key whose newer version has spilled, and prevents readers from caching an older one.
@@ -260,8 +260,8 @@ impl Memory {
             free_chunks: lists.free.len(),
             clean_chunks: lists.clean.len(),
             slots: self.table.slots(),
-            slots_used: self.table.used(),
-            dirty_slots: self.arena.dirty(),
+            slots_used: self.table.used_slots(),
+            dirty_slots: self.arena.dirty_count(),
             evicted: count(&self.counters.evicted),
             kept: count(&self.counters.second_chances),
             filled: count(&self.counters.filled),
@@ -297,7 +297,7 @@ impl Memory {
 
     /// Returns the number of slots that point at memtable records or are reserved for one.
     pub fn dirty_slots(&self) -> usize {
-        self.arena.dirty()
+        self.arena.dirty_count()
     }
 
     /// Removes a slot under its home bucket's lock, and prevents readers of older snapshots from caching stale versions.

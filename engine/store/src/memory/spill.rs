@@ -13,7 +13,7 @@ const FIRST_SEGMENT_LEN: usize = 256;
 
 /// An append-only array whose elements never move, so that readers can borrow them without a lock.
 #[derive(Default)]
-pub(super) struct Spill {
+pub(super) struct SpillArea {
     segments: [OnceLock<Box<[OnceLock<SpilledRecord>]>>; 32],
 }
 
@@ -31,7 +31,7 @@ fn locate(index: usize) -> (usize, usize) {
     (segment, index - FIRST_SEGMENT_LEN * ((1 << segment) - 1))
 }
 
-impl Spill {
+impl SpillArea {
     pub(super) fn is_empty(&self) -> bool {
         self.segments[0].get().is_none()
     }

@@ -13,7 +13,7 @@ use crate::Result;
 
 pub(super) struct Table {
     buckets: Region<Bucket>,
-    used: AtomicUsize,
+    used_slots: AtomicUsize,
 }
 
 /// The location of a matching slot, and its contents at the time.
@@ -41,7 +41,7 @@ impl Table {
     pub(super) fn new(buckets: usize) -> Result<Self> {
         Ok(Self {
             buckets: Region::new(buckets)?,
-            used: AtomicUsize::new(0),
+            used_slots: AtomicUsize::new(0),
         })
     }
 
@@ -53,8 +53,8 @@ impl Table {
         self.buckets.len() * SLOTS
     }
 
-    pub(super) fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+    pub(super) fn used_slots(&self) -> usize {
+        self.used_slots.load(Ordering::Relaxed)
     }
 
     pub(super) fn bucket_count(&self) -> usize {
@@ -155,7 +155,7 @@ impl HomeBucket<'_> {
         if found.bucket != self.index {
             self.guard.overflow = self.guard.overflow.decremented();
         }
-        self.table.used.fetch_sub(1, Ordering::Relaxed);
+        self.table.used_slots.fetch_sub(1, Ordering::Relaxed);
     }
 
     /// Inserts a slot for a key that has none. Returns `false` only if the hash table is completely full.
@@ -167,7 +167,7 @@ impl HomeBucket<'_> {
                 if distance != 0 {
                     self.guard.overflow = self.guard.overflow.incremented(distance);
                 }
-                self.table.used.fetch_add(1, Ordering::Relaxed);
+                self.table.used_slots.fetch_add(1, Ordering::Relaxed);
                 return true;
             }
         }

@@ -39,7 +39,7 @@ fn apply(set: &mut ChunkSet, record: &Record<'_>) -> PreviousVersion {
     memory.publish(hash_key(record.key), addr).unwrap()
 }
 
-fn overwrite(set: &mut ChunkSet, record: &Record<'_>, floor: u64) -> Overwrite {
+fn overwrite(set: &mut ChunkSet, record: &Record<'_>, floor: u64) -> OverwriteResult {
     // SAFETY: the tests that call this have one thread, and borrow no record across the call.
     unsafe { set.overwrite(hash_key(record.key), record, floor) }
 }
@@ -177,7 +177,7 @@ fn a_record_gets_only_one_second_chance_per_read() {
     write_keys(0..3_000);
     assert_eq!(count_cached(&memory, 0..3_000), 3_000);
     write_keys(10_000..60_000);
-    // Half of each chunk is spared once, but not twice.
+    // Half of each chunk gets a second chance, but not a third.
     let kept = memory.stats().kept;
     assert!((1_000..=1_600).contains(&kept), "{kept}");
 }

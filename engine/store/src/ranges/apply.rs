@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::apply_batch::{ActiveBatch, ApplyBatch};
 use super::submission::SubmissionGuard;
-use super::{ApplyInput, Lookups, Machine, RangeCore, Ranges, Records, Submission, blind_writes};
+use super::{
+    ApplyInput, Machine, RangeCore, Ranges, RecordReader, Records, Submission, blind_writes,
+};
 use crate::abort::Abort;
-use crate::db::wal::Pending;
+use crate::db::wal::PendingEntry;
 use crate::db::{Applier, ApplyGuard, Content, Entry, Layer, Pin};
 use crate::prefetch::{MAX_PREFETCH_DISTANCE, prefetch_all};
 use crate::{MaybeSend, Result, Runtime, Storage};
@@ -23,7 +25,7 @@ struct NextEntry<'a, S: Storage, R: Runtime, M: Machine> {
     range: u32,
     entry: &'a Entry,
     /// Whether the entry is applied atomically with the next one.
-    continues: bool,
+    atomic_with_next: bool,
     submission: Option<&'a Submission<S, R, M>>,
 }
 
@@ -51,24 +53,24 @@ pub(super) fn must_stall<S: Storage, R: Runtime, M: Machine>(core: &RangeCore<S,
 pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     applier: &mut Applier<Box<ApplyBatch<M>>>,
-    entries: &[Pending<Submission<S, R, M>>],
+    entries: &[PendingEntry<Submission<S, R, M>>],
 ) -> Result<usize> {
     if core.wal.is_replaying() {
         return Box::pin(apply_replayed(core, applier, entries)).await;
     }
     let entry = |index| queued_entry(entries, index);
-    apply_some(core, applier, entry, |_, _, _| false).await
+    apply_next_batch(core, applier, entry, |_, _, _| false).await
 }
 
 #[inline]
 fn queued_entry<S: Storage, R: Runtime, M: Machine>(
-    entries: &[Pending<Submission<S, R, M>>],
+    entries: &[PendingEntry<Submission<S, R, M>>],
     index: usize,
 ) -> Option<NextEntry<'_, S, R, M>> {
     entries.get(index).map(|pending| NextEntry {
         range: pending.range,
         entry: &pending.entry,
-        continues: pending.continues,
+        atomic_with_next: pending.atomic_with_next,
         submission: pending.waiter.as_ref(),
     })
 }
@@ -78,14 +80,14 @@ fn queued_entry<S: Storage, R: Runtime, M: Machine>(
 async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     applier: &mut Applier<Box<ApplyBatch<M>>>,
-    entries: &[Pending<Submission<S, R, M>>],
+    entries: &[PendingEntry<Submission<S, R, M>>],
 ) -> Result<usize> {
-    // Records flushed since then may have been evicted, but are in the SSTables.
+    // Only the first call has an effect. Keys flushed after it may have been evicted, but are in the SSTables.
     core.layer.blind_writes.allow_after(applier.writer.seq());
     let first = &entries[0];
     if !core.layer.table.lock().has_cached_entries(first.range)? {
         let entry = |index| queued_entry(entries, index);
-        match apply_some(core, applier, entry, |_, _, _| false).await {
+        match apply_next_batch(core, applier, entry, |_, _, _| false).await {
             Err(error) if core.context.health.check_not_failed().is_ok() => {
                 tracing::error!(range = first.range, %error, "cannot apply a log entry");
             }
@@ -94,20 +96,20 @@ async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     }
     let entry = Arc::new(first.entry.clone());
     (core.layer.table.lock()).cache_entry(first.range, entry, first.position)?;
-    applier.is_in_batch = first.continues;
+    applier.is_in_batch = first.atomic_with_next;
     end_apply_batch(core, ActiveBatch::begin(core, applier));
     Ok(1)
 }
 
 /// Applies one batch of the entries that `entry` returns by index, and returns their number: at least one. Waits only for
 /// the first entry. Entries without a submission pass their replies to `reply`, as in [`ApplyGuard::apply`].
-async fn apply_some<'a, S: Storage, R: Runtime, M: Machine>(
+async fn apply_next_batch<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     applier: &mut Applier<Box<ApplyBatch<M>>>,
     entry: impl Fn(usize) -> Option<NextEntry<'a, S, R, M>> + MaybeSend,
     mut reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
 ) -> Result<usize> {
-    let mut lookups = Lookups::new(core, applier.writer.seq());
+    let mut lookups = RecordReader::new(core, applier.writer.seq());
     loop {
         match run_apply_batch(core, applier, &entry, &mut reply, &lookups) {
             Ok(count) => return Ok(count),
@@ -115,7 +117,9 @@ async fn apply_some<'a, S: Storage, R: Runtime, M: Machine>(
                 let first = entry(0).expect("an entry was blocked");
                 Box::pin(await_hook(core, first)).await?;
             }
-            Err(BlockReason::Abort(abort)) => Box::pin(resolve(core, &mut lookups, abort)).await?,
+            Err(BlockReason::Abort(abort)) => {
+                Box::pin(resolve_abort(core, &mut lookups, abort)).await?
+            }
         }
     }
 }
@@ -127,12 +131,13 @@ fn run_apply_batch<'a, S: Storage, R: Runtime, M: Machine>(
     applier: &mut Applier<Box<ApplyBatch<M>>>,
     entry: &impl Fn(usize) -> Option<NextEntry<'a, S, R, M>>,
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
-    lookups: &Lookups<'_, S, R, M>,
+    lookups: &RecordReader<'_, S, R, M>,
 ) -> Result<usize, BlockReason> {
     let max_entries = core.layer.max_batch_entries.load(Relaxed);
     let mut batch = ActiveBatch::begin(core, applier);
     let (mut count, mut wants_pin, mut guard) = (0, None, SubmissionGuard::none());
-    let hash_of = |index| entry(index).and_then(|next| M::likely_hash(next.range, next.entry));
+    let hash_of =
+        |index| entry(index).and_then(|next| M::predicted_key_hash(next.range, next.entry));
     let mut prefetcher = core.tree.memory().prefetcher(hash_of);
     while let Some(next) = entry(count) {
         if let Some(ahead) = entry(count + PAYLOAD_PREFETCH_DISTANCE) {
@@ -142,10 +147,10 @@ fn run_apply_batch<'a, S: Storage, R: Runtime, M: Machine>(
         prefetcher.advance(count);
         let was_atomic = batch.applier.is_in_batch;
         // An atomic batch never shares an apply batch with other entries, because the hook needs its boundaries.
-        if count > 0 && !was_atomic && (next.continues || count >= max_entries) {
+        if count > 0 && !was_atomic && (next.atomic_with_next || count >= max_entries) {
             break;
         }
-        batch.applier.is_in_batch |= next.continues;
+        batch.applier.is_in_batch |= next.atomic_with_next;
         let requests = next.submission.map(|next| guard.requests_of(next));
         let outcome = match run_entry(core, &mut batch, &next, requests, reply, lookups) {
             Ok(outcome) => outcome,
@@ -153,9 +158,9 @@ fn run_apply_batch<'a, S: Storage, R: Runtime, M: Machine>(
             Err(_) => break,
         };
         count += 1;
-        batch.applier.is_in_batch = next.continues;
+        batch.applier.is_in_batch = next.atomic_with_next;
         wants_pin = next.submission.filter(|_| outcome.wants_pin);
-        if !outcome.has_capacity || outcome.wants_pin || (was_atomic && !next.continues) {
+        if !outcome.has_capacity || outcome.wants_pin || (was_atomic && !next.atomic_with_next) {
             break;
         }
     }
@@ -193,7 +198,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
     next: &NextEntry<'_, S, R, M>,
     requests: Option<&mut M::Requests>,
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
-    lookups: &Lookups<'_, S, R, M>,
+    lookups: &RecordReader<'_, S, R, M>,
 ) -> Result<EntryOutcome, BlockReason> {
     if !is_hook_ready(core, next) {
         return Err(BlockReason::Hook);
@@ -201,7 +206,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
     let (machine, range, entry) = (&core.layer.machine, next.range, next.entry);
     let has_cached = batch.check_next(range, entry)?;
     if has_cached && core.wal.is_replaying() {
-        // `apply_replayed` caches this entry as well.
+        // Fail, so that `apply_replayed` caches this entry behind the range's earlier unapplied ones.
         return Err(super::out_of_order(range).into());
     }
     let input = ApplyInput {
@@ -214,7 +219,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
             let buffers = &mut batch.applier.scratch;
             Some(buffers.run(machine, input, requests.as_deref(), lookups)?).unzip()
         }
-        Content::Empty | Content::Configuration(_) => (None, None),
+        Content::NoOp | Content::Configuration(_) => (None, None),
     };
     let added = batch.add(input, has_cached, summary);
     let state = batch.applier.scratch.state(lookups);
@@ -236,7 +241,7 @@ fn is_hook_ready<S: Storage, R: Runtime, M: Machine>(
     next: &NextEntry<'_, S, R, M>,
 ) -> bool {
     core.layer.hook.get().is_none_or(|hook| {
-        (!next.continues || hook.try_begin_batch(next.entry.time_ms))
+        (!next.atomic_with_next || hook.try_begin_batch(next.entry.time_ms))
             && hook.is_ready_for(next.range, next.entry)
     })
 }
@@ -257,9 +262,9 @@ async fn await_hook<S: Storage, R: Runtime, M: Machine>(
 }
 
 /// Resolves the cause of an abort, so that the entry can run again.
-async fn resolve<S: Storage, R: Runtime, M: Machine>(
+async fn resolve_abort<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    lookups: &mut Lookups<'_, S, R, M>,
+    lookups: &mut RecordReader<'_, S, R, M>,
     abort: Abort,
 ) -> Result<()> {
     let resolved = match abort {
@@ -308,11 +313,11 @@ impl<S: Storage, R: Runtime, M: Machine> ApplyGuard<'_, S, R, Ranges<M>> {
             entries.get(index).map(|entry| NextEntry {
                 range,
                 entry,
-                continues: false,
+                atomic_with_next: false,
                 submission: None,
             })
         };
-        let count = apply_some(self.core(), self.applier(), committed, reply).await?;
+        let count = apply_next_batch(self.core(), self.applier(), committed, reply).await?;
         self.freeze_if_full();
         Ok(count)
     }

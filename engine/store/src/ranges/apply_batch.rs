@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 use super::buffer::WriteBuffer;
 use super::changes::{Changes, WriteOp};
 use super::hook::AppliedEntry;
-use super::{ApplyInput, Counts, EntryMeta, Lookups, Machine, RangeCore, Records};
+use super::{ApplyInput, Counts, EntryMeta, Machine, RangeCore, RecordReader, Records};
 use crate::abort::Abort;
 use crate::db::tree::MemtableWriter;
 use crate::db::{Applier, Content, Entry, Meta};
@@ -70,19 +70,19 @@ pub(super) struct RangeProgress {
 pub(super) struct BufferedState<'a, S: Storage, R: Runtime, M: Machine> {
     writes: &'a WriteBuffer,
     ranges: &'a HashMap<u32, RangeProgress, foldhash::fast::FixedState>,
-    lookups: &'a Lookups<'a, S, R, M>,
+    reader: &'a RecordReader<'a, S, R, M>,
 }
 
 impl<M: Machine> ApplyBatch<M> {
     /// Returns the state that the next entry would read.
     pub(super) fn state<'a, S: Storage, R: Runtime>(
         &'a self,
-        lookups: &'a Lookups<'a, S, R, M>,
+        reader: &'a RecordReader<'a, S, R, M>,
     ) -> BufferedState<'a, S, R, M> {
         BufferedState {
             writes: &self.writes,
             ranges: &self.ranges,
-            lookups,
+            reader,
         }
     }
 
@@ -93,12 +93,12 @@ impl<M: Machine> ApplyBatch<M> {
         machine: &M,
         input: ApplyInput<'_>,
         requests: Option<&M::Requests>,
-        lookups: &Lookups<'_, S, R, M>,
+        reader: &RecordReader<'_, S, R, M>,
     ) -> Result<(M::Reply, M::Summary), Abort> {
         let state = BufferedState {
             writes: &self.writes,
             ranges: &self.ranges,
-            lookups,
+            reader,
         };
         let result = machine.apply(input, requests, &state, &mut self.changes);
         result.inspect_err(|_| self.changes.clear())
@@ -202,7 +202,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> ActiveBatch<'a, S, R, M> {
             }
         }
         // Writes get their sequence numbers in order.
-        for &index in changes.blind() {
+        for &index in changes.blind_indexes() {
             let seq = writer.seq() + 1 + index as u64;
             core.layer.blind_writes.mark(seq);
         }
@@ -309,7 +309,7 @@ fn write_in_place<S: Storage, R: Runtime, M: Machine>(
     writes: &WriteBuffer,
 ) {
     let blind_writes = &core.layer.blind_writes;
-    let mut group = writer.in_place(&core.tree, blind_writes.floor());
+    let mut group = writer.in_place(&core.tree, blind_writes.preserve_upto());
     // By the end of a long batch, many of its records have left the CPU cache.
     let mut prefetcher = core.tree.memory().prefetcher(|index| writes.hash_at(index));
     for (index, write) in writes.writes().enumerate() {
@@ -344,7 +344,7 @@ fn record_progress<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     batch: &mut ApplyBatch<M>,
 ) {
-    // A memtable may have been frozen, but not yet flushed, since an entry was logged.
+    // Cached entries must stay cached if a memtable was frozen after they were logged, and is not yet flushed.
     let has_cached = batch.ranges.values().any(|progress| progress.has_cached);
     let frozen_upto = has_cached.then(|| core.tree.frozen_position());
     let mut table = core.layer.table.lock();
@@ -357,10 +357,10 @@ impl<S: Storage, R: Runtime, M: Machine> Records for BufferedState<'_, S, R, M> 
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         let hash = hash_key(key);
         // A collection's chunks are not known in advance, but their CPU cache miss can overlap the search of the buffer.
-        self.lookups.prefetch_bucket(hash);
+        self.reader.prefetch_bucket(hash);
         match self.writes.get(hash, key) {
             Some(written) => Ok(written.cloned()),
-            None => self.lookups.get_hashed(hash, key),
+            None => self.reader.get_hashed(hash, key),
         }
     }
 
@@ -368,36 +368,36 @@ impl<S: Storage, R: Runtime, M: Machine> Records for BufferedState<'_, S, R, M> 
         let hash = hash_key(key);
         match self.writes.get(hash, key) {
             Some(written) => Ok(written.map(|&(_, meta)| meta)),
-            None => self.lookups.meta_hashed(hash, key),
+            None => self.reader.meta_hashed(hash, key),
         }
     }
 
     fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Abort> {
         match self.writes.get(hash_key(key), key) {
             Some(written) => Ok(written.map(|(value, meta)| (value.len() as u64, *meta))),
-            None => self.lookups.value_len(key),
+            None => self.reader.value_len(key),
         }
     }
 
     fn counts(&self, range: u32) -> Result<Counts, Abort> {
         let change = self.ranges.get(&range).map(|progress| progress.counts);
-        Ok(self.lookups.counts(range)?.plus(change.unwrap_or_default()))
+        Ok(self.reader.counts(range)?.plus(change.unwrap_or_default()))
     }
 
     fn allows_blind_writes(&self) -> bool {
-        self.lookups.allows_blind_writes()
+        self.reader.allows_blind_writes()
     }
 
     fn is_uncached(&self, key: &[u8]) -> bool {
-        self.writes.get(hash_key(key), key).is_none() && self.lookups.is_uncached(key)
+        self.writes.get(hash_key(key), key).is_none() && self.reader.is_uncached(key)
     }
 
     fn prefetch_hashes(&self, hashes: &[u64]) {
-        self.lookups.prefetch_hashes(hashes);
+        self.reader.prefetch_hashes(hashes);
     }
 
     fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Abort> {
         let mut unbuffered = keys.filter(|key| self.writes.get(hash_key(key), key).is_none());
-        self.lookups.prefetch(&mut unbuffered, max_bytes)
+        self.reader.prefetch(&mut unbuffered, max_bytes)
     }
 }

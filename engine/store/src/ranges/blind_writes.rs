@@ -20,7 +20,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{Counts, Machine, RangeCore};
-use crate::db::closing;
+use crate::db::closing_error;
 use crate::db::tree::View;
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::memtable::Memtable;
@@ -37,7 +37,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct BlindWrites {
     /// Whether there may be marked records whose keys have not been counted.
-    active: AtomicBool,
+    is_active: AtomicBool,
     marks: Mutex<Arc<Marks>>,
     /// The sequence number of the newest marked record.
     last_marked_seq: AtomicU64,
@@ -83,7 +83,7 @@ struct Recount {
 
 impl BlindWrites {
     pub(super) fn is_active(&self) -> bool {
-        self.active.load(Acquire)
+        self.is_active.load(Acquire)
     }
 
     /// Allows blind writes of keys that have not been written after `seq`. Does nothing if they are already allowed.
@@ -93,7 +93,7 @@ impl BlindWrites {
                 base: seq,
                 bits: Vec::new(),
             });
-            self.active.store(true, Release);
+            self.is_active.store(true, Release);
         }
     }
 
@@ -103,9 +103,9 @@ impl BlindWrites {
         self.last_marked_seq.store(seq, Relaxed);
     }
 
-    /// Returns the sequence number up to which records must not be overwritten in place, which would lose their marks. The
-    /// caller holds the apply lock.
-    pub(super) fn floor(&self) -> u64 {
+    /// Returns the sequence number up to which records must not be overwritten in place, which would lose their
+    /// blind-write marks. The caller holds the apply lock.
+    pub(super) fn preserve_upto(&self) -> u64 {
         match self.is_active() {
             true => self.last_marked_seq.load(Relaxed),
             false => 0,
@@ -153,7 +153,7 @@ fn apply_corrections<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     recount: &Recount,
 ) {
-    if !core.layer.blind_writes.active.swap(false, AcqRel) {
+    if !core.layer.blind_writes.is_active.swap(false, AcqRel) {
         return;
     }
     let Recount { frozen, current } = recount;
@@ -221,7 +221,7 @@ pub(super) async fn await_counts<S: Storage, R: Runtime, M: Machine>(
             return Some(Ok(()));
         }
         if core.context.is_stopping() {
-            return Some(Err(closing()));
+            return Some(Err(closing_error()));
         }
         core.context.counters.error_of(RECOUNT).map(Err)
     };

@@ -46,12 +46,12 @@ struct Write {
 
 /// Consecutive changes to one database of one range.
 #[derive(Clone, Copy, Debug)]
-pub struct Part {
+pub struct ChangeGroup {
     pub range: u16,
     pub database: u8,
     /// The change in the range's key counts.
     pub counts: Counts,
-    /// The offset of the part's commands in the journal.
+    /// The offset of the group's commands in the journal.
     journal_start: usize,
 }
 
@@ -62,7 +62,7 @@ pub struct Savepoint {
     write_bytes: u64,
     journal: usize,
     events: usize,
-    parts: usize,
+    groups: usize,
     last_counts: Counts,
 }
 
@@ -79,7 +79,7 @@ pub struct Changes {
     /// The number of writes at the last savepoint.
     savepoint_len: usize,
     /// The index and old operation of each write that predates the last savepoint and has been replaced since.
-    replaced: Vec<(usize, WriteOp)>,
+    undo_log: Vec<(usize, WriteOp)>,
     /// Each key's hash and the index of its last write. Built only once there are many writes.
     index: HashTable<(u64, usize)>,
     /// A filter of the written keys, made of their [`filter_bit`]s. Most lookups are for other keys.
@@ -87,9 +87,9 @@ pub struct Changes {
     /// The indexes of the range deletes in `writes`.
     range_deletes: Vec<usize>,
     /// The indexes of the blind writes, which did not look up the previous value.
-    blind: Vec<usize>,
-    parts: Vec<Part>,
-    /// Commands for the AOF. They follow the range deletes, and belong to the last [`Self::part`].
+    blind_indexes: Vec<usize>,
+    groups: Vec<ChangeGroup>,
+    /// Commands for the AOF. They follow the range deletes, and belong to the last [`Self::group`].
     pub journal: Vec<u8>,
     /// Whether the journal refers to records, which the hook must read from the state before these changes.
     pub has_placeholders: bool,
@@ -113,12 +113,12 @@ impl Changes {
         self.keys.clear();
         self.writes.clear();
         (self.write_bytes, self.sealed_len, self.savepoint_len) = (0, 0, 0);
-        self.replaced.clear();
+        self.undo_log.clear();
         self.index.clear();
         self.filter = 0;
         self.range_deletes.clear();
-        self.blind.clear();
-        self.parts.clear();
+        self.blind_indexes.clear();
+        self.groups.clear();
         self.journal.clear();
         self.has_placeholders = false;
         self.events.clear();
@@ -134,7 +134,7 @@ impl Changes {
     #[inline]
     pub(super) fn drain(&mut self, mut visit: impl FnMut(&[u8], WriteOp, bool)) {
         for (index, write) in self.writes.drain(..).enumerate() {
-            let is_blind = self.blind.binary_search(&index).is_ok();
+            let is_blind = self.blind_indexes.binary_search(&index).is_ok();
             visit(&self.keys[write.key], write.op, is_blind);
         }
     }
@@ -177,7 +177,7 @@ impl Changes {
 
     /// Returns the pending value of `key`: `Some(None)` if it was deleted, and `None` if it was not written.
     #[inline]
-    pub fn written(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
+    pub fn pending_value(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
         if self.writes.is_empty() {
             return None;
         }
@@ -228,31 +228,31 @@ impl Changes {
 
     /// Returns the index of an earlier write to `key` that `op` may replace.
     #[inline]
-    fn replaceable(&self, key: &[u8], op: &WriteOp) -> Option<usize> {
+    fn find_replaceable(&self, key: &[u8], op: &WriteOp) -> Option<usize> {
         let is_point = |op: &WriteOp| !matches!(op, WriteOp::DeleteRange(_));
-        // Never merge a blind write: the recount needs it unchanged, and a pending mark refers to the next index.
+        // Never merge a blind write: the recount needs it unchanged, and `mark_blind` has already recorded its index.
         if self.writes.len() == self.sealed_len
             || !is_point(op)
-            || self.blind.last() == Some(&self.writes.len())
+            || self.blind_indexes.last() == Some(&self.writes.len())
         {
             return None;
         }
         self.last_write(key).filter(|&index| {
             index >= self.sealed_len
                 && is_point(&self.writes[index].op)
-                && self.blind.binary_search(&index).is_err()
+                && self.blind_indexes.binary_search(&index).is_err()
         })
     }
 
     /// Adds a write, or replaces an earlier one to the same key.
     #[inline]
     pub fn write(&mut self, key: &[u8], op: WriteOp) {
-        if let Some(index) = self.replaceable(key, &op) {
+        if let Some(index) = self.find_replaceable(key, &op) {
             self.write_bytes += op.value_len();
             let old = std::mem::replace(&mut self.writes[index].op, op);
             self.write_bytes -= old.value_len();
             if index < self.savepoint_len {
-                self.replaced.push((index, old));
+                self.undo_log.push((index, old));
             }
             return;
         }
@@ -282,49 +282,49 @@ impl Changes {
 
     /// Marks the next write as blind: it assumes that its key is absent.
     pub fn mark_blind(&mut self) {
-        self.blind.push(self.writes.len());
+        self.blind_indexes.push(self.writes.len());
     }
 
     /// The indexes of the blind writes.
-    pub(super) fn blind(&self) -> &[usize] {
-        &self.blind
+    pub(super) fn blind_indexes(&self) -> &[usize] {
+        &self.blind_indexes
     }
 
-    /// Returns the part for the following changes to `database` of `range`, starting a new part if necessary.
+    /// Returns the group for the following changes to `database` of `range`, starting a new group if necessary.
     #[inline]
-    pub fn part(&mut self, range: u16, database: u8) -> &mut Part {
-        let is_match = |part: &Part| (part.range, part.database) == (range, database);
-        if !self.parts.last().is_some_and(is_match) {
-            self.parts.push(Part {
+    pub fn group(&mut self, range: u16, database: u8) -> &mut ChangeGroup {
+        let is_match = |part: &ChangeGroup| (part.range, part.database) == (range, database);
+        if !self.groups.last().is_some_and(is_match) {
+            self.groups.push(ChangeGroup {
                 range,
                 database,
                 counts: Counts::default(),
                 journal_start: self.journal.len(),
             });
         }
-        let last = self.parts.len() - 1;
-        &mut self.parts[last]
+        let last = self.groups.len() - 1;
+        &mut self.groups[last]
     }
 
-    /// The parts, each with its commands.
-    pub fn parts(&self) -> impl Iterator<Item = (&Part, &[u8])> {
-        let ends = self.parts.iter().skip(1).map(|part| part.journal_start);
-        let parts = self.parts.iter().zip(ends.chain([self.journal.len()]));
+    /// The change groups, each with its commands.
+    pub fn groups(&self) -> impl Iterator<Item = (&ChangeGroup, &[u8])> {
+        let ends = self.groups.iter().skip(1).map(|part| part.journal_start);
+        let parts = self.groups.iter().zip(ends.chain([self.journal.len()]));
         parts.map(|(part, end)| (part, &self.journal[part.journal_start..end]))
     }
 
     /// Returns the net change in a range's key counts.
     pub fn counts(&self, range: u32) -> Counts {
-        let parts = self.parts.iter();
+        let parts = self.groups.iter();
         let parts = parts.filter(|part| u32::from(part.range) == range);
         parts.fold(Counts::default(), |sum, part| sum.plus(part.counts))
     }
 
-    /// Discards the commands of the parts that a range delete has made obsolete. Cannot be rolled back.
-    pub fn discard_journal(&mut self, is_obsolete: impl Fn(&Part) -> bool) {
+    /// Discards the commands of the groups that a range delete has made obsolete. Cannot be rolled back.
+    pub fn discard_journal(&mut self, is_obsolete: impl Fn(&ChangeGroup) -> bool) {
         let (mut journal, mut parts) = (Vec::new(), Vec::new());
-        for (part, commands) in self.parts() {
-            parts.push(Part {
+        for (part, commands) in self.groups() {
+            parts.push(ChangeGroup {
                 journal_start: journal.len(),
                 ..*part
             });
@@ -332,7 +332,7 @@ impl Changes {
                 journal.extend_from_slice(commands);
             }
         }
-        (self.journal, self.parts) = (journal, parts);
+        (self.journal, self.groups) = (journal, parts);
     }
 
     /// Makes the existing writes immutable, so that the next savepoint stays valid after later ones are taken.
@@ -345,21 +345,21 @@ impl Changes {
     #[inline]
     pub fn savepoint(&mut self) -> Savepoint {
         self.savepoint_len = self.writes.len();
-        self.replaced.clear();
-        let last = self.parts.last();
+        self.undo_log.clear();
+        let last = self.groups.last();
         Savepoint {
             writes: self.writes.len(),
             write_bytes: self.write_bytes,
             journal: self.journal.len(),
             events: self.events.len(),
-            parts: self.parts.len(),
+            groups: self.groups.len(),
             last_counts: last.map(|part| part.counts).unwrap_or_default(),
         }
     }
 
     /// Rolls back to a savepoint.
-    pub fn undo(&mut self, to: Savepoint) {
-        while let Some((index, op)) = self.replaced.pop() {
+    pub fn roll_back(&mut self, to: Savepoint) {
+        while let Some((index, op)) = self.undo_log.pop() {
             self.writes[index].op = op;
         }
         (self.savepoint_len, self.write_bytes) = (to.writes, to.write_bytes);
@@ -371,12 +371,12 @@ impl Changes {
                 self.index_last();
             }
             self.range_deletes.retain(|&index| index < to.writes);
-            self.blind.retain(|&index| index < to.writes);
+            self.blind_indexes.retain(|&index| index < to.writes);
         }
         self.journal.truncate(to.journal);
         self.events.truncate(to.events);
-        self.parts.truncate(to.parts);
-        if let Some(last) = self.parts.last_mut() {
+        self.groups.truncate(to.groups);
+        if let Some(last) = self.groups.last_mut() {
             last.counts = to.last_counts;
         }
     }
@@ -404,12 +404,12 @@ mod tests {
                     sealed = saved.clone();
                 }
                 _ if iteration % 300 == 99 => {
-                    changes.undo(sealed.0);
+                    changes.roll_back(sealed.0);
                     model = sealed.1.clone();
                 }
                 0 => saved = (changes.savepoint(), model.clone()),
                 1 => {
-                    changes.undo(saved.0);
+                    changes.roll_back(saved.0);
                     model = saved.1.clone();
                 }
                 2 => {
@@ -427,7 +427,7 @@ mod tests {
                 }
             }
             let key = random.below(200) as u8;
-            let found = changes.written(&[key]);
+            let found = changes.pending_value(&[key]);
             let found = found.map(|found| found.map(|(value, _)| value.clone()));
             assert_eq!(found.as_ref(), model.get(&key), "step {iteration}");
         }

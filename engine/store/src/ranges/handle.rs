@@ -8,14 +8,14 @@ use parking_lot::Mutex;
 
 use super::layer::update_settings;
 use super::{
-    ApplyHook, Counts, EntryMeta, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
-    RangeStatus, Ranges, StoredRange, Submission, blind_writes, storage_full,
+    ApplyHook, Counts, EntryMeta, LocalEntry, LogOperation, LogProgress, Machine, RangeCore,
+    RangeStatus, Ranges, RecordReader, StoredRange, Submission, blind_writes, storage_full,
 };
 use crate::db::context::{APPLY, SpaceEffect};
-use crate::db::wal::Pending;
+use crate::db::wal::PendingEntry;
 use crate::db::{
-    ApplyGuard, Context, EntryFootprint, Meta, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
-    ignore_full,
+    ApplyGuard, Context, EntryFootprint, Meta, OpeningDb, Pin, ScopedPin, Sync, Ticket,
+    as_rejection, ignore_full,
 };
 use crate::record::hash_key;
 use crate::sorted::SortedMap;
@@ -40,13 +40,13 @@ impl<S: Storage, R: Runtime, M: Machine> WeakRangeDb<S, R, M> {
     /// # Errors
     /// `Closed` if the store has been dropped.
     pub fn upgrade(&self) -> Result<RangeDb<S, R, M>> {
-        let core = self.0.upgrade().ok_or_else(crate::db::closing)?;
+        let core = self.0.upgrade().ok_or_else(crate::db::closing_error)?;
         Ok(RangeDb { core })
     }
 }
 
 /// A store of ranges that is being opened: its WAL has been read, but no entry has been applied yet.
-pub struct OpeningRanges<S: Storage, R: Runtime, M: Machine>(Opening<S, R, Ranges<M>>);
+pub struct OpeningRanges<S: Storage, R: Runtime, M: Machine>(OpeningDb<S, R, Ranges<M>>);
 
 impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
     /// Reads the store in `storage`, or creates one there.
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
     /// # Errors
     /// As [`Db::open`]; `Invalid` for an embedded store.
     pub async fn begin(storage: S, runtime: R, machine: M, options: Options) -> Result<Self> {
-        let opening = Opening::begin(storage, runtime, Ranges::new(machine), options);
+        let opening = OpeningDb::begin(storage, runtime, Ranges::new(machine), options);
         opening.await.map(Self)
     }
 
@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
     pub async fn finish(self) -> Result<Db<S, R, Ranges<M>>> {
         let core = self.ranges().core;
         self.0.apply_log().await?;
-        // In this work class, the recount delays only compactions.
+        // Recount keys on the compaction thread, where it delays only compactions.
         core.spawn(Work::Compaction, |core| async move {
             // DBSIZE and flushes wait for the counts.
             let _urgent = core.context.runtime.expedite(Work::Compaction);
@@ -153,9 +153,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         entries: impl Iterator<Item = LocalEntry>,
         submission: &Submission<S, R, M>,
     ) -> Result<Ticket> {
-        let entries = entries.map(|local| Pending {
-            continues: local.continues,
-            ..Pending::new(local.range, local.entry, Some(submission.clone()))
+        let entries = entries.map(|local| PendingEntry {
+            atomic_with_next: local.atomic_with_next,
+            ..PendingEntry::new(local.range, local.entry, Some(submission.clone()))
         });
         let appended = self.core.append(SpaceEffect::Frees, |_| entries);
         let fatal_error = || self.core.wal.lock().check_not_broken().err();
@@ -163,7 +163,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Waits until the local entries up to `ticket` are durable and applied.
-    pub async fn finish(&self, ticket: Ticket) -> Result<()> {
+    pub async fn await_applied(&self, ticket: Ticket) -> Result<()> {
         self.core.await_applied(ticket).await
     }
 
@@ -288,7 +288,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// The WAL position up to which entries from the apply queue have been applied.
     pub fn applied_position(&self) -> u64 {
-        self.core.wal.applied()
+        self.core.wal.applied_upto()
     }
 
     /// The number of times that applying an entry had to wait for a disk read.
@@ -312,25 +312,25 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Returns an owned pin of the same state as a scoped pin.
-    pub fn extend_pin(&self, pin: &ScopedPin<'_, S, R>) -> Pin<S, R> {
+    pub fn to_owned_pin(&self, pin: &ScopedPin<'_, S, R>) -> Pin<S, R> {
         pin.to_pin(&self.core.tree)
     }
 
     /// Returns a reader of the state at `seq`, which the caller must have pinned.
-    pub fn lookups(&self, seq: u64) -> Lookups<'_, S, R, M> {
-        Lookups::new(&self.core, seq)
+    pub fn reader(&self, seq: u64) -> RecordReader<'_, S, R, M> {
+        RecordReader::new(&self.core, seq)
     }
 
-    /// Like [`Db::get_now`]. `is_alive` checks whether a record is live, or returns `None` to defer to a caller that can
+    /// Like [`Db::try_get`]. `is_alive` checks whether a record is live, or returns `None` to defer to a caller that can
     /// wait.
     #[inline]
-    pub fn get_now(
+    pub fn try_get(
         &self,
         key: &[u8],
         out: &mut Vec<u8>,
         is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
-        let found = self.core.tree.get_now(key, out, is_alive);
+        let found = self.core.tree.try_get(key, out, is_alive);
         if self.core.layer.accesses.is_enabled() && matches!(found, Ok(Some(true))) {
             self.core.layer.record_read(hash_key(key), key);
         }
@@ -352,8 +352,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 /// The range table.
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Returns the persisted state of every range, including destroyed ones.
-    pub fn stored(&self) -> Vec<StoredRange> {
-        self.core.layer.table.lock().stored()
+    pub fn stored_ranges(&self) -> Vec<StoredRange> {
+        self.core.layer.table.lock().stored_ranges()
     }
 
     /// Returns a range's last applied entry, and the index and encoding of its configuration at that entry.
@@ -372,7 +372,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Returns the flushed, applied and logged indexes of each live range.
-    pub fn progress(&self) -> SortedMap<u32, Progress> {
+    pub fn progress(&self) -> SortedMap<u32, LogProgress> {
         self.core.layer.table.lock().progress()
     }
 
@@ -392,10 +392,10 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Returns the number of flushes and replacements so far, and each range's last flushed index.
-    pub fn flushed(&self) -> (u64, Vec<(u32, u64)>) {
+    pub fn flushed_indexes(&self) -> (u64, Vec<(u32, u64)>) {
         let table = self.core.layer.table.lock();
         let ranges = table.progress().into_iter();
         let indexes = ranges.map(|(range, progress)| (range, progress.flushed));
-        (table.flushes(), indexes.collect())
+        (table.flush_count(), indexes.collect())
     }
 }

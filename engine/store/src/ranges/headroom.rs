@@ -24,7 +24,7 @@ pub(super) struct HeadroomProbe {
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Probes for free space, unless the last result is still valid, and updates a delete-only store's
-    /// [overdraft](Self::overdraft).
+    /// [`Self::bytes_past_headroom`].
     pub async fn probe_headroom(&self) {
         let (core, position) = (&*self.core, self.logged_bytes());
         {
@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Returns the bytes logged since free-space probes began to fail; `None` while they succeed.
-    pub fn overdraft(&self) -> Option<u64> {
+    pub fn bytes_past_headroom(&self) -> Option<u64> {
         let since = self.core.layer.probe.lock().failing_since?;
         Some(self.logged_bytes().saturating_sub(since))
     }

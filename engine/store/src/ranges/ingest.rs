@@ -47,9 +47,9 @@ pub struct Ingest<S: Storage, R: Runtime> {
     span: Span,
     /// The completed SSTables, and the progress at their end.
     staged: StagedSnapshot,
-    finished: IngestProgress,
+    staged_progress: IngestProgress,
     /// The SSTable being written, and the progress at its end.
-    open: Option<(OutputWriter<S, R>, IngestProgress)>,
+    open_table: Option<(OutputWriter<S, R>, IngestProgress)>,
     is_complete: bool,
 }
 
@@ -104,24 +104,25 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
         Self::resume(span, staged, progress)
     }
 
-    fn resume(span: Span, staged: StagedSnapshot, finished: IngestProgress) -> Self {
+    fn resume(span: Span, staged: StagedSnapshot, staged_progress: IngestProgress) -> Self {
         Self {
             span,
             staged,
-            finished,
-            open: None,
+            staged_progress,
+            open_table: None,
             is_complete: false,
         }
     }
 
     /// The snapshot's id.
     pub fn snapshot(&self) -> u64 {
-        self.finished.snapshot
+        self.staged_progress.snapshot
     }
 
     /// The number of the next expected part; `None` after the last.
     pub fn next_part(&self) -> Option<u64> {
-        let progress = (self.open.as_ref()).map_or(&self.finished, |(_, progress)| progress);
+        let progress =
+            (self.open_table.as_ref()).map_or(&self.staged_progress, |(_, progress)| progress);
         (!self.is_complete).then_some(progress.next_part)
     }
 
@@ -132,7 +133,7 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
     /// Returns the snapshot's key counts. Fails if parts are missing.
     pub(super) fn check_complete(&self) -> Result<Counts> {
         let missing = || Error::new(ErrorKind::Invalid, ERROR_CONTEXT, "parts are missing");
-        let counts = self.is_complete.then_some(self.finished.counts);
+        let counts = self.is_complete.then_some(self.staged_progress.counts);
         counts.ok_or_else(missing)
     }
 
@@ -156,7 +157,7 @@ impl<S: Storage, R: Runtime> Ingest<S, R> {
         self.staged.tables.extend(tables);
         self.staged.values.extend(edit.values);
         self.staged.progress = progress.encode();
-        self.finished = progress;
+        self.staged_progress = progress;
     }
 }
 
@@ -181,17 +182,17 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         if let Some(first) = part.records.first() {
             self.stage_if_full(ingest, &first.key).await?;
         }
-        let (mut outputs, mut progress) = ingest.open.take().unwrap_or_else(|| {
+        let (mut outputs, mut progress) = ingest.open_table.take().unwrap_or_else(|| {
             let rest = Span {
-                start: Bytes::copy_from_slice(&ingest.finished.next_key),
+                start: Bytes::copy_from_slice(&ingest.staged_progress.next_key),
                 end: ingest.span.end.clone(),
             };
             let outputs = self.ingest_outputs(&[rest], DELETE_SEQ);
-            (outputs, ingest.finished.clone())
+            (outputs, ingest.staged_progress.clone())
         });
         let written = self.write_part(&mut outputs, &mut progress, &ingest.span, part);
         match written.await {
-            Ok(()) if !part.is_last => ingest.open = Some((outputs, progress)),
+            Ok(()) if !part.is_last => ingest.open_table = Some((outputs, progress)),
             written => {
                 ingest.add_finished(outputs.finish(written).await?, progress);
                 ingest.is_complete = true;
@@ -207,7 +208,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             outputs.table_bytes() + outputs.values_bytes() >= max_bytes
                 && progress.next_key[..] <= *next_key
         };
-        let Some((outputs, mut progress)) = ingest.open.take_if(is_full) else {
+        let Some((outputs, mut progress)) = ingest.open_table.take_if(is_full) else {
             return Ok(());
         };
         let edit = outputs.finish_before(Some(next_key), Ok(())).await?;
@@ -254,7 +255,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Removes the SSTables of an ingest that will not be installed. After an error, call this again before any other use.
     pub async fn discard_ingest(&self, ingest: &mut Ingest<S, R>) -> Result<()> {
-        if let Some((outputs, _)) = ingest.open.take() {
+        if let Some((outputs, _)) = ingest.open_table.take() {
             outputs.abandon().await;
         }
         let range = ingest.staged.range;

@@ -21,7 +21,7 @@ pub struct InitialLoad<S: Storage, R: Runtime, M: Machine> {
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Begins an initial load.
-    pub fn load(&self) -> InitialLoad<S, R, M> {
+    pub fn begin_initial_load(&self) -> InitialLoad<S, R, M> {
         InitialLoad {
             db: self.clone(),
             outputs: self.ingest_outputs(&[], 0),

@@ -18,7 +18,7 @@ use super::table::{RangeTable, RelogOutcome, Replay, Settings};
 use super::{ApplyHook, Machine, RangeCore, Submission, storage_full};
 use crate::db::context::{FLUSH, OnFull, Policy};
 use crate::db::tree::FrozenMemtable;
-use crate::db::wal::{AppendResult, Pending};
+use crate::db::wal::{AppendResult, PendingEntry};
 use crate::db::{AccessTable, Applier, Layer, ReplayEnd, Sync};
 use crate::log::ReplayedRecord;
 use crate::lsm::manifest::Manifest;
@@ -42,8 +42,8 @@ pub struct Ranges<M> {
     pub(super) single_range: AtomicBool,
     /// See [`RangeDb::set_log_retention`](super::RangeDb::set_log_retention).
     pub(super) log_retention: AtomicU64,
-    /// The WAL segment whose creation last triggered trimming.
-    last_trim_segment: AtomicU64,
+    /// The last WAL segment whose creation triggered a flush to free old segments.
+    last_flush_trigger: AtomicU64,
     /// The earliest monotonic time at which the reserve may be refilled.
     pub(super) next_refill_time: Mutex<Duration>,
     pub(super) probe: Mutex<HeadroomProbe>,
@@ -62,7 +62,7 @@ impl<M> Ranges<M> {
             is_reclaiming: AtomicBool::new(false),
             single_range: AtomicBool::new(false),
             log_retention: AtomicU64::new(0),
-            last_trim_segment: AtomicU64::new(0),
+            last_flush_trigger: AtomicU64::new(0),
             next_refill_time: Mutex::default(),
             probe: Mutex::default(),
         }
@@ -90,13 +90,13 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         defers_apply: true,
         // Only entries may remove keys, or the key counts would be wrong.
         drops_expired: false,
-        saves_space: false,
+        prefers_small_tables: false,
     };
 
     fn begin_replay(&self, manifest: &mut Manifest, contents: &Contents) -> Result<RangesReplay> {
         let settings = match contents.meta {
             Some(_) => Settings::decode(&manifest.settings)?,
-            // No entry has been acknowledged yet.
+            // A new store has no acknowledged entries, so none is unsynced.
             None => Settings {
                 always_synced: true,
                 ..Settings::default()
@@ -109,12 +109,11 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             // A rewritten segment is complete before it is renamed.
             manifest.log_start = settings.rewritten_segment;
         }
-        let is_same_boot =
-            contents.host_epoch.is_some() && contents.host_epoch == manifest.host_epoch;
+        let is_same_boot = contents.host_epoch.is_some() && contents.host_epoch == manifest.boot_id;
         Ok(RangesReplay {
             entries: Replay::new(&self.machine, RangeTable::load(&manifest.ranges)?),
             settings,
-            has_lost_power: !manifest.clean && !is_same_boot && !settings.always_synced,
+            has_lost_power: !manifest.clean_shutdown && !is_same_boot && !settings.always_synced,
         })
     }
 
@@ -124,7 +123,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         replay: &mut RangesReplay,
         record: ReplayedRecord,
         start: u64,
-        _: &mut VecDeque<Pending<Self::Waiter>>,
+        _: &mut VecDeque<PendingEntry<Self::Waiter>>,
     ) -> Result<()> {
         replay.entries.add(&self.machine, record, start)
     }
@@ -133,7 +132,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         core: &RangeCore<S, R, M>,
         replay: RangesReplay,
         manifest: &mut Manifest,
-        committed: &mut VecDeque<Pending<Self::Waiter>>,
+        committed: &mut VecDeque<PendingEntry<Self::Waiter>>,
     ) -> Result<ReplayEnd> {
         let (mut table, settings) = (replay.entries.finish(committed)?, replay.settings);
         if replay.has_lost_power || settings.wal_failed || !core.wal.truncations().is_empty() {
@@ -156,7 +155,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         };
         manifest.settings = next.encode();
         manifest.ranges = table.records();
-        manifest.typed = true;
+        manifest.has_value_types = true;
         let end = ReplayEnd {
             next_index: 0,
             time_ms: table.last_time_ms(),
@@ -174,8 +173,10 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         if core.keeps_reserve() {
             core.grow_reserve_for(appended.ticket.position);
         }
-        let (last_trim, segment) = (&core.layer.last_trim_segment, appended.segment);
-        if appended.segments <= MAX_SEGMENTS || last_trim.fetch_max(segment, Relaxed) >= segment {
+        let (last_trim, segment) = (&core.layer.last_flush_trigger, appended.segment);
+        if appended.segment_count <= MAX_SEGMENTS
+            || last_trim.fetch_max(segment, Relaxed) >= segment
+        {
             return;
         }
         core.spawn(Work::Upkeep, |core| async move {
@@ -189,7 +190,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         });
     }
 
-    /// A node's writers may have logged more entries at once than fit in memory.
+    /// Waits for a flush even after replay: a node's writers may have logged more entries at once than fit in memory.
     #[inline]
     fn check_memory(core: &RangeCore<S, R, M>) -> Option<Result<()>> {
         if !apply::must_stall(core) {
@@ -222,12 +223,12 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     fn apply(
         core: &RangeCore<S, R, M>,
         applier: &mut Applier<Self::Scratch>,
-        entries: &[Pending<Self::Waiter>],
+        entries: &[PendingEntry<Self::Waiter>],
     ) -> impl Future<Output = Result<usize>> + MaybeSend {
         apply::apply_queued(core, applier, entries)
     }
 
-    /// Replay starts early enough to include the apply queue. Other unapplied entries are cached, and logged again.
+    /// Keeps the WAL from the first entry in the apply queue. Other unapplied entries are cached, and re-logged.
     fn before_freeze(core: &RangeCore<S, R, M>, memtable: u64, _: u64) -> u64 {
         let position = {
             let wal = core.wal.lock();

@@ -1,6 +1,6 @@
 //! Synchronous, in-memory lookups for a running entry or command.
 //!
-//! A command never waits. It aborts on a cache miss: its writes are discarded, and its host [loads](Lookups::resolve) the
+//! A command never waits. It aborts on a cache miss: its writes are discarded, and its host [loads](RecordReader::resolve) the
 //! key and runs it again from the start. A command is therefore a plain function, and the task that applies entries waits
 //! for the disk only for keys that were not read ahead.
 
@@ -61,7 +61,7 @@ pub trait Records {
 }
 
 /// A reader of the state at one sequence number, with the records that it has loaded from disk.
-pub struct Lookups<'a, S: Storage, R: Runtime, M: Machine> {
+pub struct RecordReader<'a, S: Storage, R: Runtime, M: Machine> {
     core: &'a RangeCore<S, R, M>,
     seq: u64,
     loaded: HashMap<Bytes, Option<KeyVersion>, foldhash::fast::FixedState>,
@@ -69,7 +69,7 @@ pub struct Lookups<'a, S: Storage, R: Runtime, M: Machine> {
     loaded_bytes: usize,
 }
 
-impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
+impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
     /// The caller must have pinned `seq`, unless no newer version exists.
     pub(super) fn new(core: &'a RangeCore<S, R, M>, seq: u64) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<KeyVersion>, Abort> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),
-            None => self.core.tree.find_now(hash, key, self.seq)?,
+            None => self.core.tree.try_find(hash, key, self.seq)?,
         };
         if let Some(Some(_)) = found {
             self.core.layer.record_read(hash, key);
@@ -116,7 +116,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             return Ok(None);
         };
         let meta = found.meta;
-        let value = self.core.tree.value_now(found);
+        let value = self.core.tree.try_value(found);
         Ok(Some((value.ok_or_else(|| cache_miss(key, true))?, meta)))
     }
 
@@ -125,7 +125,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Abort> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.as_ref().map(|version| version.meta)),
-            None => self.core.tree.meta_now(hash, key, self.seq)?,
+            None => self.core.tree.try_meta(hash, key, self.seq)?,
         };
         if let Some(Some(_)) = found {
             self.core.layer.record_read(hash, key);
@@ -199,7 +199,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     }
 }
 
-impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
+impl<S: Storage, R: Runtime, M: Machine> Records for RecordReader<'_, S, R, M> {
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Abort> {
         self.get_hashed(hash_key(key), key)
     }
@@ -236,7 +236,7 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
     }
 
     fn prefetch(&self, keys: &mut dyn Iterator<Item = Bytes>, max_bytes: u64) -> Result<(), Abort> {
-        // Until the first cache miss, all keys may be in memory, and would be looked up twice.
+        // Skip the check until the first cache miss: if all keys are in memory, it would only look each one up twice.
         if self.loaded.is_empty() || self.loaded_bytes as u64 > max_bytes {
             return Ok(());
         }

@@ -74,7 +74,7 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
     ) -> Result<(Self::Reply, Self::Summary), Abort>;
 
     /// The [hash](crate::record::hash_key) of a record that an entry is likely to read, which is then prefetched.
-    fn likely_hash(_range: u32, _entry: &Entry) -> Option<u64> {
+    fn predicted_key_hash(_range: u32, _entry: &Entry) -> Option<u64> {
         None
     }
 

@@ -52,7 +52,7 @@ pub use hook::{AppliedEntry, ApplyHook};
 pub use ingest::{Ingest, IngestPart, IngestRecord};
 pub use initial_load::InitialLoad;
 pub use layer::Ranges;
-pub use lookups::{Lookups, Records};
+pub use lookups::{RecordReader, Records};
 pub use machine::{ApplyInput, Counts, Machine};
 pub use replace::Replacement;
 pub use retained::{LogRead, LoggedEntries};
@@ -148,7 +148,7 @@ pub struct StoredRange {
 
 /// A range's flushed, applied and logged indexes.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress {
+pub struct LogProgress {
     /// The last index flushed to SSTables.
     pub flushed: u64,
     pub applied: EntryMeta,
@@ -161,7 +161,7 @@ pub struct LocalEntry {
     pub range: u32,
     pub entry: Entry,
     /// Whether the entry is applied atomically with the next one.
-    pub continues: bool,
+    pub atomic_with_next: bool,
 }
 
 impl LocalEntry {
@@ -170,7 +170,7 @@ impl LocalEntry {
         Self {
             range,
             entry,
-            continues: false,
+            atomic_with_next: false,
         }
     }
 }
@@ -179,7 +179,7 @@ impl LocalEntry {
 pub fn read_manifest(meta: &[u8]) -> Result<(u128, Vec<StoredRange>)> {
     let manifest = Manifest::decode(meta)?;
     let table = table::RangeTable::load(&manifest.ranges)?;
-    Ok((manifest.store_id, table.stored()))
+    Ok((manifest.store_id, table.stored_ranges()))
 }
 
 fn out_of_order(range: u32) -> Error {

@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     async fn flush_applied(&self) -> Result<u64> {
         let (tree, context) = (&self.core.tree, &self.core.context);
         let seq = tree.visible_seq();
-        // Otherwise one more frozen memtable would stall writes.
+        // Wait for the frozen memtables first, because freezing one more would stall writes.
         tree.await_flush_before(seq + 1).await?;
         context.check_running()?;
         let freeze = self.with_apply_lock(|applying| {

@@ -1,8 +1,8 @@
 //! Replaces the whole state of a range in one commit, to create it, install a snapshot or destroy it.
 //!
 //! The new state is in [separate SSTables](Ingest), with a range delete over the old state. One manifest commit adds these
-//! SSTables and the range's new record. That voids the range's existing WAL records, up to a position that the new record
-//! stores and to which the WAL is synced first.
+//! SSTables and the range's new record. That *voids* the range's existing WAL records: replay skips them, up to a position
+//! that the new record stores and to which the WAL is synced first.
 //!
 //! If SSTables are written, all applied entries are flushed first: no SSTable may contain sequence numbers from both sides
 //! of the reserved ones.
@@ -36,7 +36,7 @@ pub struct Replacement {
     pub counts: Counts,
 }
 
-/// The sequence numbers reserved for a replacement, and the WAL position up to which it voids records.
+/// The sequence numbers reserved for a replacement, and the WAL position up to which replay skips the old records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reservation {
     /// The sequence number of the range delete; the records have the next one.
@@ -142,7 +142,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// pinned state.
     async fn reserve_below_memtable(&self, range: u32) -> Result<Option<Reservation>> {
         let reserving = self.with_apply_lock(move |applying| {
-            let seq = applying.applier().writer.gap();
+            let seq = applying.applier().writer.gap_seq();
             let is_free = applying.core().layer.table.lock().deleted_at(range)? < seq;
             Ok(is_free.then(|| applying.mark_replacing(&[range], seq)))
         });
@@ -158,15 +158,15 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Ok(Some(reservation))
     }
 
-    /// Syncs the WAL records that will be voided. Otherwise valid records could reuse their positions after a crash.
+    /// Syncs the WAL records that replay will skip. Otherwise valid records could reuse their positions after a crash.
     async fn sync_voided_records(&self, reservation: &Reservation) -> Result<()> {
         let synced = self.core.sync_upto(reservation.position).await;
         self.check_epoch(reservation)?;
         synced
     }
 
-    /// Fails if the WAL was repaired since the reservation, because the voided records were then rewritten after its
-    /// position.
+    /// Fails if the WAL was repaired since the reservation: the records that replay must skip were then rewritten after the
+    /// reservation's position.
     fn check_epoch(&self, reservation: &Reservation) -> Result<()> {
         let (epoch, position) = (reservation.epoch, reservation.position);
         let ticket = Ticket { epoch, position };

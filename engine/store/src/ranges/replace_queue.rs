@@ -27,7 +27,7 @@ const MAX_DESTROY_DELAY: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(super) struct PendingRequests {
     waiting: Mutex<Vec<Arc<Request>>>,
-    turn: FifoLock,
+    serve_lock: FifoLock,
 }
 
 /// A request to replace the state of some ranges atomically.
@@ -125,7 +125,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         if is_delayed {
             self.await_batch(&request).await;
         }
-        let _turn = pending.turn.acquire().await;
+        let _turn = pending.serve_lock.acquire().await;
         loop {
             // Another task's batch may have included this request.
             if let Some(result) = request.result.lock().take() {

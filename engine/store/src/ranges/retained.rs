@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::table::Terms;
+use super::table::TermStarts;
 use super::{Machine, RangeCore, RangeDb};
 use crate::db::Entry;
 use crate::db::wal::Segment;
@@ -45,7 +45,7 @@ pub struct LoggedEntries {
 /// The state of a [`LogRead`] in progress.
 struct EntryCollector {
     read: LogRead,
-    terms: Terms,
+    terms: TermStarts,
     entries: Vec<Arc<Entry>>,
     bytes: usize,
 }

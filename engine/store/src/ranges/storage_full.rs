@@ -16,7 +16,7 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 const RELOG_DELAY: Duration = Duration::from_millis(50);
 /// Replaces [`RELOG_DELAY`] if the previous repair also ran out of space.
 const RELOG_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How long the reserve stays released after a repair. Otherwise it could take the space before voided deletes are retried.
+/// How long the reserve stays released after a repair. Otherwise it could take the space before failed deletes are retried.
 const REFILL_DELAY: Duration = Duration::from_millis(200);
 /// How long a writer, or the opening of the store, waits for a repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -130,12 +130,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// Waits a few seconds for the outcome of an [interrupted](Self::await_interruption) append, which another task
-    /// finishes. Returns whether the outcome is known: the entries were applied or [voided](Submission::is_void).
+    /// finishes. Returns whether the outcome is known: the entries were applied or [became no-ops](Submission::is_void).
     pub async fn await_outcome(&self, ticket: Ticket, submission: &Submission<S, R, M>) -> bool {
         let wal = &self.core.wal;
         let is_applied = || {
             let position = wal.lock().position_of(ticket);
-            position.is_some_and(|position| wal.applied() >= position)
+            position.is_some_and(|position| wal.applied_upto() >= position)
         };
         poll_repair(&self.core, || submission.is_void() || is_applied()).await
     }

@@ -29,7 +29,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::random::Random;
-use crate::runtime::{Runtime, Urgency, Urgent, Work};
+use crate::runtime::{Runtime, Urgency, UrgencyGuard, Work};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::MaybeSend;
 use crate::task::Task;
@@ -144,7 +144,7 @@ impl TestRuntime {
     /// Returns a handle for a new simulated process, which shares virtual time and the scheduler but has its own tasks and
     /// wall clock.
     #[must_use]
-    pub fn process(&self) -> Self {
+    pub fn new_process(&self) -> Self {
         let mut state = self.inner.state.lock();
         state.process_count += 1;
         Self {
@@ -210,7 +210,7 @@ impl TestRuntime {
     }
 
     /// Steps this process's wall clock forwards or backwards. Monotonic time is not affected.
-    pub fn skew_wall(&self, by_ms: i64) {
+    pub fn step_wall_clock(&self, by_ms: i64) {
         let mut state = self.inner.state.lock();
         let skew_ms = state.wall_skew_ms.entry(self.process).or_default();
         *skew_ms = skew_ms.saturating_add(by_ms);
@@ -229,7 +229,7 @@ impl TestRuntime {
     }
 
     /// Returns the number of spawned tasks that have not finished.
-    pub fn tasks(&self) -> usize {
+    pub fn task_count(&self) -> usize {
         self.inner.state.lock().tasks.len()
     }
 
@@ -443,7 +443,7 @@ impl Runtime for TestRuntime {
         })
     }
 
-    fn expedite(&self, work: Work) -> Urgent {
+    fn expedite(&self, work: Work) -> UrgencyGuard {
         let (mut urgencies, key) = (self.inner.urgencies.lock(), (self.process, work));
         let urgency = urgencies.remove(&key).unwrap_or_default();
         let urgent = urgency.raise();

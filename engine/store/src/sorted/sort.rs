@@ -62,7 +62,7 @@ pub fn sort_unstable<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
 }
 
 /// Like [`sort_unstable`], for a caller that needs only the first `len` items in order.
-pub fn sort_first<T>(list: &mut [T], len: usize, compare: impl Fn(&T, &T) -> Ordering) {
+pub fn partial_sort<T>(list: &mut [T], len: usize, compare: impl Fn(&T, &T) -> Ordering) {
     let mut end = list.len();
     if len < end && cfg!(not(target_family = "wasm")) {
         list.select_nth_unstable_by(len, &compare);

@@ -216,10 +216,10 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
 pub trait Writer: MaybeSend + MaybeSync + 'static {
     /// Appends `bytes` and returns the new length of the object.
     ///
-    /// This must buffer the bytes and not wait for the disk. They may be lost until [`Self::settle`] has completed.
+    /// This must buffer the bytes and not wait for the disk. They may be lost until [`Self::settle`] has persisted them.
     fn append(&mut self, bytes: &[u8]) -> Result<u64>;
 
-    /// Waits until the first `upto` bytes of the object have reached the durability level `to`.
+    /// Persists the first `upto` bytes of the object: writes them, and also syncs them if `to` is `Synced`.
     ///
     /// Concurrent calls share one write and one sync. Dropping the future does not cancel the write.
     ///

@@ -146,7 +146,7 @@ fn run_then_crash<T>(
     crash_mode: CrashMode,
     body: impl AsyncFnOnce(&Node) -> T,
 ) -> T {
-    let process = runtime.process();
+    let process = runtime.new_process();
     let node = runtime.block_on(open(storage, &process));
     let result = runtime.block_on(body(&node));
     process.kill();

@@ -126,11 +126,11 @@ impl RangedStore {
         let opening = OpeningRanges::begin(storage, runtime, PlainMachine, options).await?;
         let ranges = opening.ranges();
         let db = opening.finish().await?;
-        if ranges.stored().is_empty() {
+        if ranges.stored_ranges().is_empty() {
             let empty = (0..3).map(empty_range).collect();
             ranges.create_ranges(empty).await?;
         }
-        let last_indexes = ranges.stored().into_iter().map(|range| {
+        let last_indexes = ranges.stored_ranges().into_iter().map(|range| {
             assert!(range.entries.is_empty(), "not applied: {range:?}");
             range.applied.index
         });
@@ -167,7 +167,7 @@ impl RangedStore {
             LocalEntry {
                 range,
                 entry,
-                continues: number < last_part,
+                atomic_with_next: number < last_part,
             }
         });
         let ticket = self.ranges.append_local(entries, &Submission::default())?;
@@ -175,12 +175,12 @@ impl RangedStore {
         let interrupted = async {
             self.ranges.await_interruption(ticket).await;
             let ranges = self.ranges.clone();
-            let finish = async move { drop(ranges.finish(ticket).await) };
+            let finish = async move { drop(ranges.await_applied(ticket).await) };
             self.db.runtime().spawn(trilith::Work::Ring, finish);
             let detail = "the log is interrupted";
             Err(Error::new(ErrorKind::Unknown, "writing", detail))
         };
-        future::or(self.ranges.finish(ticket), interrupted).await
+        future::or(self.ranges.await_applied(ticket), interrupted).await
     }
 }
 

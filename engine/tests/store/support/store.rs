@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use trilith::{Batch, Db, FaultyStorage, Options, Range, Result, Stats};
-use trilith_store::db::{Layer, Verified};
+use trilith_store::db::{Layer, VerifyReport};
 use trilith_store::ranges::WriteOp;
 use trilith_store::sim::TestRuntime;
 
@@ -98,7 +98,7 @@ impl Store {
         with_db!(self, db => db.checkpoint(to).await)
     }
 
-    pub async fn verify(&self) -> Result<Verified> {
+    pub async fn verify(&self) -> Result<VerifyReport> {
         with_db!(self, db => db.verify().await)
     }
 

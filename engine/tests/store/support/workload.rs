@@ -135,9 +135,9 @@ pub fn expected_states(actions: &[Action]) -> Vec<State> {
 #[derive(Default)]
 pub struct Progress {
     /// The number of writes started.
-    pub submitted: Cell<usize>,
+    pub writes_started: Cell<usize>,
     /// The time at which each write was acknowledged.
-    pub acked: RefCell<Vec<Duration>>,
+    pub ack_times: RefCell<Vec<Duration>>,
     /// Checkpoints, each with the number of writes that preceded it.
     pub checkpoints: RefCell<Vec<(FaultyStorage, usize)>>,
     /// The store's statistics before each reopen and at the end of the run.
@@ -159,15 +159,17 @@ pub async fn run_workload(
         let _case = label_action(index, action);
         match action {
             Action::Write(changes) => {
-                progress.submitted.set(progress.submitted.get() + 1);
+                progress
+                    .writes_started
+                    .set(progress.writes_started.get() + 1);
                 db.write(changes).await?;
-                progress.acked.borrow_mut().push(runtime.monotonic());
+                progress.ack_times.borrow_mut().push(runtime.monotonic());
             }
             Action::Flush => db.flush().await?,
             Action::Compact => db.compact().await?,
             Action::Checkpoint => {
                 let checkpoint = FaultyStorage::new();
-                let entry = (checkpoint.clone(), progress.submitted.get());
+                let entry = (checkpoint.clone(), progress.writes_started.get());
                 progress.checkpoints.borrow_mut().push(entry);
                 db.checkpoint(checkpoint).await?;
             }

@@ -21,14 +21,14 @@ use super::data_dir::DataDir;
 use super::directory::{Directory, sync_dir};
 use super::failure::failure;
 use super::group_sync::GroupSync;
-use super::growth::SpaceAllocator;
 use super::operations::OperationGuard;
+use super::space_allocator::SpaceAllocator;
 use super::{is_archive, kill_point};
 use crate::embedded::io_pool::{Completion, Queue};
 use crate::embedded::{blocking, sys};
 
 /// At this size, an append flushes the buffer to the page cache, which bounds the memory of a writer that never waits for
-/// durability. Archive files are written only by `settle`.
+/// durability. Archive files are exempt: they are written only when a caller waits for durability (`settle`).
 const FLUSH_THRESHOLD_BYTES: usize = 1 << 20;
 /// A buffer that a large append has grown beyond this capacity is freed instead of reused.
 const MAX_RETAINED_BYTES: usize = 4 << 20;
@@ -52,7 +52,7 @@ impl Writer for FileWriter {
             file: self.0.clone(),
             upto,
             durability,
-            ticket: None,
+            waiter_id: None,
             job: None,
         }
     }
@@ -163,7 +163,7 @@ impl AppendFile {
             (pending.end, pending.bytes.len() >= FLUSH_THRESHOLD_BYTES)
         };
         if is_full && !is_archive(&self.object) {
-            // This only copies to the page cache. If another write is stalled, the bytes stay in the buffer.
+            // Flushing only copies to the page cache. If another write is stalled, the bytes stay in the buffer.
             if let Some(mut state) = self.lock_for_write() {
                 self.flush_buffer(&mut state)?;
             }
@@ -209,13 +209,13 @@ impl AppendFile {
             return Err(error.clone());
         }
         let _operation = self.track_operation("writing");
-        // Writes to a removed file succeed, and would be acknowledged.
+        // Check that the directory still exists: writes to a removed file succeed, and would be acknowledged.
         (self.dir.check_cached()).map_err(|error| failure("writing", &error))?;
         std::mem::swap(&mut self.pending.lock().bytes, &mut state.spare);
         let from = self.written.load(Ordering::Relaxed);
         let end = from + state.spare.len() as u64;
         state.allocator.preallocate(&self.file, end);
-        kill_point::reach_write(&self.object, &state.spare, |half| {
+        kill_point::hit_write(&self.object, &state.spare, |half| {
             let _written = sys::write_all_at(&self.file, half, from);
         });
         let result = sys::write_all_at(&self.file, &state.spare, from);
@@ -245,7 +245,7 @@ impl AppendFile {
     }
 
     /// Makes all further writes fail, because the object is being reopened or replaced.
-    pub(super) fn retire(&self) {
+    pub(super) fn invalidate(&self) {
         // Wait for any write in progress.
         let _guard = self.write_state.lock();
         let detail = "the file was reopened or replaced by another writer";
@@ -321,7 +321,7 @@ impl Drop for AppendFile {
         let written = *self.written.get_mut();
         self.directory.unregister_writer(&self.object, self.id, || {
             if allocated > written {
-                // A failure only wastes space, because trailing zeros count as a clean end of the file.
+                // If truncation fails, only space is wasted, because trailing zeros count as a clean end of the file.
                 let _ = self.dir.run(|_| self.file.set_len(written));
             }
         });
@@ -334,7 +334,7 @@ struct DurabilityFuture {
     upto: u64,
     durability: Durability,
     /// Identifies this future among the waiters for a sync.
-    ticket: Option<u64>,
+    waiter_id: Option<u64>,
     /// The background write and sync, used for archive files and when another write is stalled.
     job: Option<Completion<()>>,
 }
@@ -348,7 +348,7 @@ impl Future for DurabilityFuture {
             file,
             upto,
             durability,
-            ticket,
+            waiter_id,
             job,
         } = &mut *self;
         if is_archive(&file.object) || job.is_some() {
@@ -370,7 +370,7 @@ impl Future for DurabilityFuture {
         }
         match durability {
             Durability::Written => Poll::Ready(Ok(())),
-            Durability::Synced => file.poll_synced(*upto, ticket, context),
+            Durability::Synced => file.poll_synced(*upto, waiter_id, context),
         }
     }
 }

@@ -19,11 +19,11 @@ use crate::embedded::sys::{self, OpenMode};
 
 const CONTEXT: &str = "creating a checkpoint";
 
-fn fail(error: io::Error) -> Error {
+fn checkpoint_error(error: io::Error) -> Error {
     failure(CONTEXT, &error)
 }
 
-fn invalid(detail: String) -> Error {
+fn invalid_error(detail: String) -> Error {
     Error::new(ErrorKind::Invalid, CONTEXT, detail)
 }
 
@@ -34,13 +34,17 @@ pub(super) fn create(
     meta: &[u8],
 ) -> Result<()> {
     // The destination may be inside the source directory, which must not be recreated if it was removed.
-    source.readable_dir().map_err(fail)?.check().map_err(fail)?;
+    source
+        .readable_dir()
+        .map_err(checkpoint_error)?
+        .check()
+        .map_err(checkpoint_error)?;
     let staging = staging_path(to)?;
-    check_vacant(to)?;
+    check_empty(to)?;
     if staging.symlink_metadata().is_ok() {
         names::remove_unfinished_store(&staging).map_err(|error| {
             let path = staging.display();
-            invalid(format!(
+            invalid_error(format!(
                 "cannot remove the temporary directory {path}: {error}"
             ))
         })?;
@@ -52,14 +56,14 @@ pub(super) fn create(
     }
     result?;
     // Fails if files have appeared in the destination in the meantime.
-    names::ignore_missing(fs::remove_dir(to)).map_err(fail)?;
-    rename_durably(&staging, to).map_err(fail)
+    names::ignore_missing(fs::remove_dir(to)).map_err(checkpoint_error)?;
+    rename_durably(&staging, to).map_err(checkpoint_error)
 }
 
 fn staging_path(to: &Path) -> Result<PathBuf> {
     let Some(name) = to.file_name() else {
         let detail = format!("{} is not a valid directory name", to.display());
-        return Err(invalid(detail));
+        return Err(invalid_error(detail));
     };
     let mut name = name.to_owned();
     name.push(".new");
@@ -67,11 +71,13 @@ fn staging_path(to: &Path) -> Result<PathBuf> {
 }
 
 /// Checks that the destination is absent or an empty directory.
-fn check_vacant(to: &Path) -> Result<()> {
+fn check_empty(to: &Path) -> Result<()> {
     let is_vacant = match to.symlink_metadata() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-        Err(error) => return Err(fail(error)),
-        Ok(metadata) => metadata.is_dir() && fs::read_dir(to).map_err(fail)?.next().is_none(),
+        Err(error) => return Err(checkpoint_error(error)),
+        Ok(metadata) => {
+            metadata.is_dir() && fs::read_dir(to).map_err(checkpoint_error)?.next().is_none()
+        }
     };
     if is_vacant {
         return Ok(());
@@ -80,26 +86,26 @@ fn check_vacant(to: &Path) -> Result<()> {
         "{} already exists and is not an empty directory",
         to.display()
     );
-    Err(invalid(detail))
+    Err(invalid_error(detail))
 }
 
 fn build(source: &Directory, staging: &Path, objects: &[(Object, u64)], meta: &[u8]) -> Result<()> {
-    let dir = source.readable_dir().map_err(fail)?;
-    create_dir_durably(staging).map_err(fail)?;
+    let dir = source.readable_dir().map_err(checkpoint_error)?;
+    create_dir_durably(staging).map_err(checkpoint_error)?;
     let mut dirs_to_sync = vec![staging.to_owned()];
     for (object, len) in objects {
         let from = source.source_path(object)?;
         let to = names::path_of(staging, object)?;
         let parent = parent_dir(&to);
-        create_dir_durably(parent).map_err(fail)?;
+        create_dir_durably(parent).map_err(checkpoint_error)?;
         if !dirs_to_sync.iter().any(|known| known == parent) {
             dirs_to_sync.push(parent.to_owned());
         }
         link_or_copy(&dir, object, &from, &to, *len).map_err(|error| error.on(object.clone()))?;
     }
-    write_synced(&staging.join(names::META), meta).map_err(fail)?;
+    write_synced(&staging.join(names::META), meta).map_err(checkpoint_error)?;
     for parent in dirs_to_sync {
-        sys::sync_dir(&parent).map_err(fail)?;
+        sys::sync_dir(&parent).map_err(checkpoint_error)?;
     }
     Ok(())
 }
@@ -110,8 +116,8 @@ fn link_or_copy(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64
         true => OpenMode::ReadWrite,
         false => OpenMode::Read,
     };
-    let source = open_file(dir, from, mode).map_err(fail)?;
-    let actual_len = source.metadata().map_err(fail)?.len();
+    let source = open_file(dir, from, mode).map_err(checkpoint_error)?;
+    let actual_len = source.metadata().map_err(checkpoint_error)?.len();
     if actual_len < len {
         let detail = format!("file is truncated: expected {len} bytes, found {actual_len}");
         return Err(Error::corrupt(CONTEXT, detail).at(actual_len));
@@ -119,9 +125,9 @@ fn link_or_copy(dir: &DataDir, object: &Object, from: &Path, to: &Path, len: u64
     // Only SSTables are immutable and safe to link. Fall back to a copy if the file system does not support hard links.
     let is_immutable = matches!(object, Object::Table(_)) && actual_len == len;
     if is_immutable && dir.run(|dir| dir.hard_link_to(from, to)).is_ok() {
-        return source.sync_all().map_err(fail);
+        return source.sync_all().map_err(checkpoint_error);
     }
-    copy(source, to, len).map_err(fail)
+    copy(source, to, len).map_err(checkpoint_error)
 }
 
 fn copy(source: File, to: &Path, len: u64) -> io::Result<()> {

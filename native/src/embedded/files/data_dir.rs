@@ -34,17 +34,17 @@ const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// An open data directory. All access fails once the directory was removed, moved or emptied.
 #[derive(Debug)]
 pub(crate) struct DataDir {
-    /// Absolute, so that a change of the working directory does not count as a move.
+    /// The directory's absolute path, so that a change of the working directory does not count as a move.
     path: PathBuf,
     dir: OpenDir,
     lock_file: Option<Arc<File>>,
     is_lost: AtomicBool,
     checked_ms: AtomicU64,
-    /// Held shared by each running operation.
+    /// Each running operation holds this lock in shared mode.
     operations: RwLock<()>,
 }
 
-/// The payload of the I/O errors of a lost [`DataDir`].
+/// The I/O error payload for a [`DataDir`] that was removed, moved or emptied.
 #[derive(Debug)]
 pub(super) struct DirectoryLost(PathBuf);
 
@@ -97,12 +97,12 @@ impl DataDir {
         &self.path
     }
 
-    /// Lets a successor start without waiting.
+    /// Unlocks the directory, so that the next owner can start without waiting.
     pub(super) fn release(&self) {
         self.dir.unlock();
     }
 
-    /// Runs `operation`, unless the directory is lost.
+    /// Runs `operation`, unless the directory was removed, moved or emptied.
     pub(crate) fn run<T>(
         &self,
         operation: impl FnOnce(&OpenDir) -> io::Result<T>,
@@ -119,7 +119,7 @@ impl DataDir {
         result
     }
 
-    /// Fails if the directory is lost.
+    /// Fails if the directory was removed, moved or emptied.
     pub(crate) fn check(&self) -> io::Result<()> {
         self.run(|_| Ok(()))
     }
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn appends_check_only_when_the_last_check_is_old_and_a_loss_is_final() {
+    fn appends_reuse_a_recent_directory_check_and_a_loss_is_permanent() {
         let root = tempfile::tempdir().unwrap();
         let (data, moved) = (root.path().join("data"), root.path().join("moved"));
         std::fs::create_dir(&data).unwrap();

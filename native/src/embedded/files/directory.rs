@@ -21,7 +21,7 @@ use super::failure::failure;
 use super::kill_point::{self, KillPoint};
 use super::operations::Operations;
 use super::read::{FileReader, Source};
-use super::tables::{Tables, open_file, with_descriptor_retry};
+use super::tables::{TableFiles, open_file, with_descriptor_retry};
 use super::{is_archive, lock, names};
 use crate::embedded::io_pool::Queue;
 use crate::embedded::sys::{self, OpenDir, OpenMode};
@@ -34,7 +34,7 @@ pub(super) struct Directory {
     /// Serialises replacements of the manifest, which share one temporary file.
     commit_lock: Mutex<()>,
     writers: Mutex<Writers>,
-    tables: Tables,
+    tables: TableFiles,
     pub(super) operations: Arc<Operations>,
 }
 
@@ -53,7 +53,7 @@ impl Directory {
             lock: Mutex::default(),
             commit_lock: Mutex::default(),
             writers: Mutex::default(),
-            tables: Tables::default(),
+            tables: TableFiles::default(),
             operations: Arc::default(),
         }
     }
@@ -140,12 +140,12 @@ impl Directory {
             let _ = dir.run(|dir| dir.remove_file(temp_name));
             return Err(failure(context, &error));
         }
-        kill_point::reach(KillPoint::Prepare);
+        kill_point::hit(KillPoint::Prepare);
         drop(operation);
         let _operation = self.operations.begin(context, None);
         dir.run(|dir| dir.rename(temp_name, names::META.as_ref()))
             .map_err(|error| failure(context, &error))?;
-        kill_point::reach(KillPoint::Commit);
+        kill_point::hit(KillPoint::Commit);
         // If this sync fails, either manifest may be present after a crash.
         sync_dir(&dir, parent_dir(temp_name))
             .map_err(|error| failure(context, &error).into_kind(ErrorKind::Unknown))
@@ -159,7 +159,7 @@ impl Directory {
         let (dir, name) = (self.locked_dir()?, names::name_of(&object)?);
         let fail = |error: io::Error| failure("creating the file", &error).on(object.clone());
         let _operation = self.operations.begin("creating the file", Some(&object));
-        self.retire_writer(&object);
+        self.invalidate_writer(&object);
         if is_archive(&object) {
             dir.run(|dir| create_dir_in(dir, parent_dir(&name)))
                 .map_err(fail)?;
@@ -168,7 +168,7 @@ impl Directory {
         self.unlink(&dir, &object, &name).map_err(fail)?;
         let file = open_file(&dir, &name, OpenMode::CreateNew).map_err(fail)?;
         if matches!(object, Object::Segment(_)) {
-            kill_point::reach(KillPoint::Rotation);
+            kill_point::hit(KillPoint::Rotation);
         }
         self.register_writer(file, object, 0, sync_queue)
     }
@@ -185,7 +185,7 @@ impl Directory {
             base.copy_up(&object, &self.root)?.map_err(fail)?;
         }
         let file = open_file(&dir, &name, OpenMode::ReadWrite).map_err(fail)?;
-        self.retire_writer(&object);
+        self.invalidate_writer(&object);
         let len = file.metadata().map_err(fail)?.len();
         if len < cut_at {
             let detail = format!("file is truncated: expected {cut_at} bytes, found {len}");
@@ -230,11 +230,11 @@ impl Directory {
     }
 
     /// Ensures that no earlier writer writes to, or trims, the object's file any more.
-    fn retire_writer(&self, object: &Object) {
+    fn invalidate_writer(&self, object: &Object) {
         let previous = self.writers.lock().by_object.remove(object);
-        // Upgrade outside the lock, because dropping the last reference acquires it.
+        // Upgrade the weak reference outside the `writers` lock, because dropping the last strong one takes that lock.
         if let Some(file) = previous.and_then(|(_, file)| file.upgrade()) {
-            file.retire();
+            file.invalidate();
         }
     }
 
@@ -287,7 +287,7 @@ impl Directory {
         let (old, new) = (names::name_of(&from)?, names::name_of(&to)?);
         let fail = |error: io::Error| failure("renaming the file", &error).on(from.clone());
         let _operation = self.operations.begin("renaming the file", Some(&to));
-        self.retire_writer(&to);
+        self.invalidate_writer(&to);
         // The writer of `from` continues with the same file under its new name.
         self.writers.lock().by_object.remove(&from);
         if is_archive(&to) {
@@ -309,7 +309,7 @@ impl Directory {
         for object in objects {
             let _operation = self.operations.begin("removing the file", Some(&object));
             let name = names::name_of(&object)?;
-            self.retire_writer(&object);
+            self.invalidate_writer(&object);
             if let Some(base) = &self.base {
                 base.remove(&object);
             }

@@ -26,11 +26,11 @@ struct State {
     /// Whether a job for this file is queued on the sync thread.
     is_queued: bool,
     waiters: Vec<Waiter>,
-    last_ticket: u64,
+    last_waiter_id: u64,
 }
 
 struct Waiter {
-    ticket: u64,
+    id: u64,
     upto: u64,
     waker: Waker,
 }
@@ -147,15 +147,15 @@ impl AppendFile {
 
 impl State {
     fn register(&mut self, upto: u64, ticket: &mut Option<u64>, waker: &Waker) {
-        let is_registered = |waiter: &&mut Waiter| Some(waiter.ticket) == *ticket;
+        let is_registered = |waiter: &&mut Waiter| Some(waiter.id) == *ticket;
         if let Some(waiter) = self.waiters.iter_mut().find(is_registered) {
             waiter.waker.clone_from(waker);
             return;
         }
-        self.last_ticket += 1;
-        *ticket = Some(self.last_ticket);
+        self.last_waiter_id += 1;
+        *ticket = Some(self.last_waiter_id);
         self.waiters.push(Waiter {
-            ticket: self.last_ticket,
+            id: self.last_waiter_id,
             upto,
             waker: waker.clone(),
         });

@@ -31,18 +31,18 @@ pub(super) enum KillPoint {
     /// META has been replaced, but the directory is not synced.
     Commit,
     /// After a file or directory was moved while installing a recovered or restored store.
-    Exchange,
+    Swap,
 }
 
-struct Plan {
+struct KillPlan {
     point: KillPoint,
     remaining: AtomicU64,
 }
 
-static PLAN: LazyLock<Option<Plan>> =
+static PLAN: LazyLock<Option<KillPlan>> =
     LazyLock::new(|| std::env::var(ENV_VAR).ok().and_then(|text| parse(&text)));
 
-fn parse(text: &str) -> Option<Plan> {
+fn parse(text: &str) -> Option<KillPlan> {
     let (name, count) = text.split_once(':')?;
     let point = match name {
         "flush" => KillPoint::Flush,
@@ -51,16 +51,16 @@ fn parse(text: &str) -> Option<Plan> {
         "rotation" => KillPoint::Rotation,
         "prepare" => KillPoint::Prepare,
         "commit" => KillPoint::Commit,
-        "exchange" => KillPoint::Exchange,
+        "exchange" => KillPoint::Swap,
         _ => return None,
     };
     let remaining = AtomicU64::new(count.parse().ok()?);
-    Some(Plan { point, remaining })
+    Some(KillPlan { point, remaining })
 }
 
 /// Kills the process if this is the planned occurrence of `point`.
 #[inline]
-pub(super) fn reach(point: KillPoint) {
+pub(super) fn hit(point: KillPoint) {
     if is_due(point) {
         die(point);
     }
@@ -69,7 +69,7 @@ pub(super) fn reach(point: KillPoint) {
 /// Called before `bytes` are written to `object`. If the planned kill falls within this write, passes half of the bytes to
 /// `write` and kills the process.
 #[inline]
-pub(super) fn reach_write(object: &Object, bytes: &[u8], write: impl FnOnce(&[u8])) {
+pub(super) fn hit_write(object: &Object, bytes: &[u8], write: impl FnOnce(&[u8])) {
     if PLAN.is_none() {
         return;
     }

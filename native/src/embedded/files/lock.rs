@@ -1,6 +1,6 @@
 //! Exclusive access to a store, by a lock on the file LOCK. The operating system releases it when its holder exits.
 //!
-//! The npm package takes the same lock where Node.js can. Elsewhere, its [`lock_note`] marks the store as in use.
+//! The npm package takes the same lock where Node.js can. Elsewhere, its [`pid_file`] marks the store as in use.
 //! docs/internals/format.md describes the protocol.
 
 use std::fs::{File, TryLockError};
@@ -12,7 +12,7 @@ use trilith::{Error, ErrorKind, Result};
 
 use super::data_dir::DataDir;
 use super::failure::failure;
-use super::{lock_note, names};
+use super::{names, pid_file};
 use crate::embedded::sys;
 
 const CONTEXT: &str = "locking the store";
@@ -33,7 +33,7 @@ impl Lock {
 }
 
 impl Drop for Lock {
-    /// Closing the file is not enough: a child process shares its lock between `fork` and `exec`.
+    /// Unlocks explicitly. Closing the file is not enough: a child process shares the lock between `fork` and `exec`.
     fn drop(&mut self) {
         // A forked copy must not release its parent's lock.
         if self.pid == std::process::id() {
@@ -55,7 +55,7 @@ pub(super) fn acquire(root: &Path) -> Result<Lock> {
             let dir = DataDir::take_over(root, &file).map_err(|error| failure(CONTEXT, &error))?;
             let dir = Arc::new(dir);
             let lock = Lock { file, dir, pid };
-            if let Some(holder) = lock_note::holder(root) {
+            if let Some(holder) = pid_file::holder(root) {
                 return Err(locked_error(root, holder.pid));
             }
             // The PID is only informational, so the lock works without it.
@@ -82,7 +82,7 @@ pub(super) fn locked_error(root: &Path, pid: Option<u32>) -> Error {
 fn write_pid(mut file: &File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
-    let text = format!("{} {}", std::process::id(), lock_note::pid_scope());
+    let text = format!("{} {}", std::process::id(), pid_file::pid_scope());
     writeln!(file, "{}", text.trim_end())
 }
 
@@ -95,6 +95,6 @@ fn read_pid(file: &mut File) -> Option<u32> {
         Some((pid, scope)) => (pid, Some(scope)),
         None => (text.trim_end(), None),
     };
-    let is_local_pid = scope.is_none_or(|scope| scope == lock_note::pid_scope());
+    let is_local_pid = scope.is_none_or(|scope| scope == pid_file::pid_scope());
     pid.parse().ok().filter(|_| is_local_pid)
 }

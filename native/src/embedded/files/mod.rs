@@ -14,20 +14,20 @@ mod base_store;
 mod checkpoint;
 mod data_dir;
 mod directory;
-#[cfg(feature = "operate")]
-pub(crate) mod draft;
 pub(crate) mod durable;
 mod failure;
 #[doc(hidden)]
 pub mod fuzz;
 mod group_sync;
-mod growth;
 mod kill_point;
 mod lock;
-mod lock_note;
 mod names;
 mod operations;
+mod pid_file;
 mod read;
+mod space_allocator;
+#[cfg(feature = "operate")]
+pub(crate) mod staging;
 mod swap;
 mod tables;
 
@@ -102,7 +102,7 @@ struct Shared {
     io_workers: Workers,
     archive_workers: Workers,
     /// Whether the creation of SSTables blocks forever: see [`FileStorage::stall_table_creation`].
-    stalls_tables: AtomicBool,
+    is_table_creation_stalled: AtomicBool,
 }
 
 impl FileStorage {
@@ -114,9 +114,14 @@ impl FileStorage {
 
     /// Creates a copy-on-write view of the store in `base`, which is never modified. Changes go to `root`, which must be
     /// empty.
-    pub fn over(base: &Path, root: &Path) -> Self {
+    pub fn copy_on_write(base: &Path, root: &Path) -> Self {
         let base = base_store::BaseStore::new(base.to_owned());
         Self::with_directory(Directory::new(root.to_owned(), Some(base)))
+    }
+
+    #[doc(hidden)]
+    pub fn over(base: &Path, root: &Path) -> Self {
+        Self::copy_on_write(base, root)
     }
 
     fn with_directory(directory: Directory) -> Self {
@@ -125,14 +130,14 @@ impl FileStorage {
             sync_workers: Workers::new("trilith-sync", 1),
             io_workers: Workers::new("trilith-disk", JOB_THREADS),
             archive_workers: Workers::detached("trilith-archio", ARCHIVE_THREADS),
-            stalls_tables: AtomicBool::new(false),
+            is_table_creation_stalled: AtomicBool::new(false),
         }))
     }
 
     /// Blocks all further flushes and compactions until the process exits, as if the disk were infinitely slow.
     #[cfg(feature = "bench")]
     pub(crate) fn stall_table_creation(&self) {
-        self.0.stalls_tables.store(true, Relaxed);
+        self.0.is_table_creation_stalled.store(true, Relaxed);
     }
 
     /// Returns the path of the directory.
@@ -193,13 +198,13 @@ impl Storage for FileStorage {
     }
 
     async fn create(&self, object: Object) -> Result<FileWriter> {
-        if matches!(object, Object::Table(_)) && self.0.stalls_tables.load(Relaxed) {
+        if matches!(object, Object::Table(_)) && self.0.is_table_creation_stalled.load(Relaxed) {
             std::future::pending::<()>().await;
         }
         let is_archive = is_archive(&object);
         let sync_queue = self.queue_for(is_archive, &self.0.sync_workers);
-        // Sync the directory entry now, so that the first sync does not take two fsyncs on a slow disk: the archive times
-        // that sync, and writes wait for it on a WAL segment.
+        // Sync the directory entry now, or the file's first sync would take two fsyncs, which matters on a slow disk: that
+        // sync has a timeout in the archive, and delays writes in the WAL.
         let syncs_dir_entry = !matches!(object, Object::Table(_));
         let created = self.run_for(is_archive, move |directory| {
             let writer = directory.create(object, sync_queue)?;

@@ -22,10 +22,10 @@ use trilith::{Object, Result};
 use trilith_store::sorted::sort_cold;
 
 pub(super) const LOCK: &str = "LOCK";
-pub(super) const LOCK_NOTE: &str = "LOCK.node";
+pub(super) const PID_FILE: &str = "LOCK.node";
 pub(super) const META: &str = "META";
 pub(super) const META_NEW: &str = "META.new";
-/// The staging directory in which a tool builds its output within an existing directory: see `draft`.
+/// The staging directory in which a tool builds its output within an existing directory: see the module `staging`.
 pub(super) const STAGING: &str = "trilith.unfinished";
 /// The JSON files of a node, without their extension. They are copied and backed up together with its store.
 pub(crate) const NODE_FILES: [&str; 4] = ["cluster", "lineage", "sightings", "sentinels"];
@@ -155,7 +155,7 @@ pub(super) fn remove_unfinished_store(root: &Path) -> io::Result<()> {
             fs::remove_file(path)?;
         }
     }
-    for name in [META, LOCK, LOCK_NOTE] {
+    for name in [META, LOCK, PID_FILE] {
         ignore_missing(fs::remove_file(root.join(name)))?;
     }
     remove_empty_dirs(&root.join(ARCHIVE))?;

@@ -22,8 +22,8 @@ pub(super) struct OperationGuard<'a> {
 }
 
 impl Operations {
-    /// Registers an operation, unless it is on the archive, whose stalls must not make a node unfit. An operation must not
-    /// span two fsyncs, or a disk that is merely slow would count as stalled.
+    /// Registers an operation, unless it is on the archive, whose stalls must not make a node unhealthy. An operation must
+    /// not span two fsyncs, or a disk that is merely slow would count as stalled.
     pub(super) fn begin(
         &self,
         action: &'static str,

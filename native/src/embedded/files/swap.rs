@@ -34,7 +34,7 @@ const REPORT_FILE: &str = "recovery.txt";
 /// Further entries that are moved with a store, apart from the [`names::NODE_FILES`].
 const EXTRA_ENTRIES: [&str; 2] = ["archive", names::META_NEW];
 
-/// The lock's holder in this process may be about to release it, so locking is retried for this long.
+/// How long locking is retried, because another holder of the lock in this process may be about to release it.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const CONTEXT: &str = "installing the recovered store";
@@ -78,7 +78,7 @@ impl StoreSwap {
 
     /// Marks the new store as complete. From then on, the swap survives a crash.
     fn commit(&self, backup_name: &str, report: &str) -> io::Result<()> {
-        // Building the new store may have taken a long time.
+        // Check that the directory is still the locked one, because building the new store may have taken a long time.
         self.lock.dir().check()?;
         let staging = self.staging_dir();
         write_synced(&staging.join(REPORT_FILE), report.as_bytes())?;
@@ -146,7 +146,7 @@ impl StoreSwap {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.root.join(from), self.root.join(to))?;
-        kill_point::reach(KillPoint::Exchange);
+        kill_point::hit(KillPoint::Swap);
         sys::sync_dir(&self.root)
     }
 
@@ -193,7 +193,7 @@ fn lock_with_retry(root: &Path) -> Result<lock::Lock> {
 /// Moves the entry `name` from one directory to another, if it exists.
 fn move_into(from: &Path, name: &str, to: &Path) -> io::Result<()> {
     names::ignore_missing(fs::rename(from.join(name), to.join(name)))?;
-    kill_point::reach(KillPoint::Exchange);
+    kill_point::hit(KillPoint::Swap);
     Ok(())
 }
 

@@ -74,9 +74,9 @@ pub(super) fn open_file(dir: &DataDir, name: &Path, mode: OpenMode) -> io::Resul
 
 /// The tables of one directory that have readers, by id.
 #[derive(Default)]
-pub(super) struct Tables(Mutex<HashMap<u64, Weak<TableFile>>>);
+pub(super) struct TableFiles(Mutex<HashMap<u64, Weak<TableFile>>>);
 
-impl Tables {
+impl TableFiles {
     /// Returns the handle for table `id` at `path` in `dir`. All readers of a table share one descriptor.
     pub(super) fn get(&self, id: u64, dir: Arc<DataDir>, path: PathBuf) -> Arc<TableFile> {
         let mut tables = self.0.lock();

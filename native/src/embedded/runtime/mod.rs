@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant, SystemTime};
 
-use trilith::runtime::Urgent;
+use trilith::runtime::UrgencyGuard;
 use trilith::{Runtime, Work};
 
 use crate::embedded::sys;
@@ -53,12 +53,12 @@ struct Shared {
     timer: Arc<Timer>,
     flush: Pool,
     compaction: Pool,
-    upkeep: Pool,
-    copies: Pool,
+    maintenance: Pool,
+    replica_work: Pool,
     ring: Pool,
     archive: Pool,
     dump: Pool,
-    warm: Pool,
+    warm_up: Pool,
 }
 
 impl NativeRuntime {
@@ -74,12 +74,12 @@ impl NativeRuntime {
             timer: Arc::default(),
             flush: Pool::paced("trilith-flush", threads.flush),
             compaction: Pool::background("trilith-compact", threads.compaction),
-            upkeep: Pool::new("trilith-upkeep", 1),
-            copies: Pool::background("trilith-copies", 1),
+            maintenance: Pool::new("trilith-upkeep", 1),
+            replica_work: Pool::background("trilith-copies", 1),
             ring: Pool::non_blocking("trilith-ring"),
             archive: Pool::new("trilith-archive", 1),
             dump: Pool::background("trilith-dump", 1),
-            warm: Pool::background("trilith-warm", 1),
+            warm_up: Pool::background("trilith-warm", 1),
         }))
     }
 
@@ -105,12 +105,12 @@ impl NativeRuntime {
         match work {
             Work::Flush => &self.0.flush,
             Work::Compaction => &self.0.compaction,
-            Work::Upkeep => &self.0.upkeep,
-            Work::Copies => &self.0.copies,
+            Work::Upkeep => &self.0.maintenance,
+            Work::Copies => &self.0.replica_work,
             Work::Ring => &self.0.ring,
             Work::Archive => &self.0.archive,
             Work::Dump => &self.0.dump,
-            Work::Warm => &self.0.warm,
+            Work::Warm => &self.0.warm_up,
         }
     }
 }
@@ -127,7 +127,7 @@ impl Runtime for NativeRuntime {
     }
 
     fn wall_ms(&self) -> u64 {
-        // The coarse clock lags, which would make a key's remaining TTL a few milliseconds longer than it was set to.
+        // Use the precise clock. The coarse one lags, so a key's remaining TTL could exceed the TTL that was set.
         let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         since_epoch.map_or(0, |time| time.as_millis() as u64)
     }
@@ -163,7 +163,7 @@ impl Runtime for NativeRuntime {
         self.pool(work).spawn(Box::pin(task));
     }
 
-    fn expedite(&self, work: Work) -> Urgent {
+    fn expedite(&self, work: Work) -> UrgencyGuard {
         self.pool(work).expedite()
     }
 

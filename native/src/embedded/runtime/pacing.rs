@@ -34,11 +34,11 @@ thread_local! {
 struct Pacer {
     resumed_at: Instant,
     /// `None` for work that always runs at the clients' priority.
-    deferral: Option<Deferral>,
+    throttle: Option<Throttle>,
 }
 
-/// The pacing state of a thread that runs deferrable background work.
-struct Deferral {
+/// The pacing state of a thread that runs low-priority background work.
+struct Throttle {
     urgency: Arc<Urgency>,
     is_background: bool,
     stat: Option<SchedStat>,
@@ -52,9 +52,9 @@ pub(super) fn init_paced() {
     init(None);
 }
 
-/// Makes this thread yield the CPU to other threads, except while `urgency` is raised.
+/// Makes this thread yield the CPU to other threads, except while `urgency` shows that a client waits for its work.
 pub(super) fn init_background(urgency: Arc<Urgency>) {
-    init(Some(Deferral {
+    init(Some(Throttle {
         urgency,
         is_background: false,
         stat: SchedStat::for_current_thread(),
@@ -63,17 +63,17 @@ pub(super) fn init_background(urgency: Arc<Urgency>) {
     }));
 }
 
-fn init(deferral: Option<Deferral>) {
+fn init(throttle: Option<Throttle>) {
     PACER.set(Some(Pacer {
         resumed_at: Instant::now(),
-        deferral,
+        throttle,
     }));
 }
 
 /// Adapts this thread's scheduling policy to the urgency of its work.
 pub(super) fn update_policy() {
     PACER.with_borrow_mut(|pacer| {
-        if let Some(deferral) = pacer.as_mut().and_then(|pacer| pacer.deferral.as_mut()) {
+        if let Some(deferral) = pacer.as_mut().and_then(|pacer| pacer.throttle.as_mut()) {
             deferral.update_policy();
         }
     });
@@ -87,13 +87,13 @@ pub(super) fn pause() -> bool {
         let Some(pacer) = pacer.as_mut().filter(is_due) else {
             return false;
         };
-        thread::sleep((pacer.deferral.as_mut()).map_or(MIN_PAUSE, Deferral::next_pause));
+        thread::sleep((pacer.throttle.as_mut()).map_or(MIN_PAUSE, Throttle::next_pause));
         pacer.resumed_at = Instant::now();
-        pacer.deferral.is_some()
+        pacer.throttle.is_some()
     })
 }
 
-impl Deferral {
+impl Throttle {
     fn update_policy(&mut self) {
         let is_background = !self.urgency.is_raised();
         if std::mem::replace(&mut self.is_background, is_background) != is_background {
@@ -142,7 +142,7 @@ mod tests {
         let urgency = Arc::new(Urgency::default());
         let check_pauses = move || {
             init_background(Arc::clone(&urgency));
-            let mut deferral = PACER.take().unwrap().deferral.unwrap();
+            let mut deferral = PACER.take().unwrap().throttle.unwrap();
             let urgent = urgency.raise();
             assert_eq!(deferral.next_pause(), Duration::ZERO);
             drop(urgent);
@@ -164,7 +164,7 @@ mod tests {
 
         let (runtime, normal) = (crate::NativeRuntime::new(), scheduling());
         if normal.0 != libc::c_long::from(libc::SCHED_OTHER) {
-            // The tests run under a different scheduling policy, which new threads inherit.
+            // Skip the test: it runs under a non-default scheduling policy, which new threads inherit.
             return;
         }
         let (sender, receiver) = std::sync::mpsc::channel();

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 
 use async_task::{Runnable, Task};
 use parking_lot::{Condvar, Mutex};
-use trilith::runtime::{Urgency, Urgent};
+use trilith::runtime::{Urgency, UrgencyGuard};
 
 use super::pacing;
 use crate::embedded::{blocking, threads};
@@ -98,7 +98,7 @@ impl Pool {
         }
     }
 
-    /// The task is boxed so that the scheduler is compiled once, not for every type of task.
+    /// Spawns a task. It is boxed so that the scheduler is compiled once, not for every type of task.
     pub(super) fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let mut handles = self.handles.lock();
         if handles.is_closed {
@@ -117,7 +117,7 @@ impl Pool {
     }
 
     /// Runs the pool's tasks at the clients' priority until the returned guard is dropped.
-    pub(super) fn expedite(&self) -> Urgent {
+    pub(super) fn expedite(&self) -> UrgencyGuard {
         self.queue.urgency.raise()
     }
 

@@ -136,7 +136,7 @@ pub(crate) fn kill_this_process() -> ! {
 /// Makes the child exit with this process, if the OS supports that. The child gets its own process group, so it does not
 /// receive this process's Ctrl-C.
 #[cfg(feature = "operate")]
-pub(crate) fn tie_to_this_process(command: &mut std::process::Command) {
+pub(crate) fn exit_with_parent(command: &mut std::process::Command) {
     std::os::unix::process::CommandExt::process_group(command, 0);
     super::kill_on_parent_exit(command);
 }

@@ -109,7 +109,7 @@ pub(crate) fn kill_this_process() -> ! {
 
 /// No-op: the child outlives this process, so the caller must terminate it.
 #[cfg(feature = "operate")]
-pub(crate) fn tie_to_this_process(_command: &mut std::process::Command) {}
+pub(crate) fn exit_with_parent(_command: &mut std::process::Command) {}
 
 /// Kills a child: Windows has no equivalent of SIGTERM.
 #[cfg(feature = "operate")]

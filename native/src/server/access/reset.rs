@@ -21,7 +21,7 @@ use crate::server::Member;
 use crate::server::process::SystemHost;
 use crate::server::shared::Shared;
 
-/// The name does not collide with any object of a store.
+/// The name of the reset file, which does not collide with any file of a store.
 const RESET_FILE: &str = "password.reset";
 
 /// How often a node checks for the reset file, and retries proposing the password.

@@ -56,9 +56,9 @@ impl StartupUsers {
     /// Returns the users to add to `stored`, or to replace in it.
     pub(super) fn changes(&self, stored: &Users, is_single_node: bool) -> Users {
         let mut changes = Users::new();
-        let is_open = is_open(stored);
+        let is_open = is_passwordless(stored);
         if let Some(file) = &self.file
-            && (stored.is_empty() || (is_open && !self::is_open(file)))
+            && (stored.is_empty() || (is_open && !self::is_passwordless(file)))
         {
             changes = file.clone();
             changes.retain(|name, _| name == DEFAULT_USER || !stored.contains_key(name));
@@ -107,7 +107,7 @@ impl StartupUsers {
             ),
             Some(_) => {}
         }
-        if is_open(users) {
+        if is_passwordless(users) {
             tracing::warn!(%path, "the default user has no password; set one in the ACL file or disable the user");
         }
     }
@@ -140,8 +140,8 @@ fn default_user(users: &Users) -> Option<User> {
 }
 
 /// Whether `users` admit clients without a password.
-fn is_open(users: &Users) -> bool {
-    default_user(users).is_none_or(|user| user.is_open())
+fn is_passwordless(users: &Users) -> bool {
+    default_user(users).is_none_or(|user| user.allows_anonymous())
 }
 
 #[cfg(test)]
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
     use crate::server::tests::config;
 
-    const OPEN: &str = "default on nopass ~* &* +@all";
+    const PASSWORDLESS: &str = "default on nopass ~* &* +@all";
     const PROTECTED: &str = "default on >old ~* &* +@all";
 
     fn users(lines: &[&str]) -> Users {
@@ -175,14 +175,14 @@ mod tests {
         let file = startup(&[], &[PROTECTED, "app on >new"]);
         for (stored, changes) in [
             (&[][..], &[PROTECTED, "app on >new"][..]),
-            (&[OPEN], &[PROTECTED, "app on >new"]),
+            (&[PASSWORDLESS], &[PROTECTED, "app on >new"]),
             (&["app on >stored"], &[PROTECTED]),
             (&["default on >stored"], &[]),
         ] {
             let found = file.changes(&users(stored), true);
             assert_eq!(found, users(changes), "{stored:?}");
         }
-        let open_file = startup(&[], &[OPEN]);
+        let open_file = startup(&[], &[PASSWORDLESS]);
         assert_eq!(open_file.changes(&users(&[PROTECTED]), true), users(&[]));
     }
 
@@ -216,6 +216,6 @@ mod tests {
         let initial = Box::new(startup(&[], &[PROTECTED]));
         shared.hub.access.set_initial_users(Some(initial));
         shared.hub.set_users(UsersStatus::Cached, 1, Users::new());
-        assert!(!shared.hub.access.is_open());
+        assert!(!shared.hub.access.allows_anonymous());
     }
 }

@@ -36,7 +36,7 @@ pub async fn await_users(shared: &Shared) {
 /// Proposes the startup users, and applies every change to the users in the cluster map. Never returns.
 pub async fn sync_users(member: Member, shared: Arc<Shared>, startup: StartupUsers) {
     let member = &member;
-    // A pending password reset takes precedence over the startup users.
+    // A pending password reset takes precedence over the users from `--aclfile` and `--requirepass`.
     let is_reset = reset::is_requested(&shared.extension.config.data);
     let confirm_task = async {
         while !confirm_map(member).await {
@@ -77,7 +77,7 @@ async fn await_users_or_saved_map(member: &Member, shared: &Shared) {
     if confirmed.is_ok() {
         return;
     }
-    if !member.remembers_map() {
+    if !member.has_latest_map() {
         tracing::warn!(
             "not serving clients yet: cannot load ACL users because cluster.json is missing or corrupt and no other \
              node has replied; start the other nodes or, if they are lost, see trilith cluster password --help"

@@ -16,26 +16,26 @@ use super::frame::{FrameKind, FrameReader, FrameWriter};
 use super::handshake::{self, Session};
 use super::packets::Assembler;
 use super::peer::Peer;
-use super::published::Incoming;
+use super::pubsub::Incoming;
 use super::rejection::{LinkError, Rejection};
 use super::shared::Shared;
 use super::unauthenticated::{HandshakeSlot, HandshakeSlots};
 use crate::server::net::stream::Stream;
-use crate::server::process::log_limit::LogLimit;
+use crate::server::process::log_limit::LogThrottle;
 use crate::server::process::task::boxed;
 
 /// The delay after `accept` fails, for example for lack of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The callback for a batch of received packets. The peer's next batch waits until the returned future completes.
-pub(super) type Deliver = Arc<dyn Fn(Vec<Packet>) -> DeliverFuture + Send + Sync>;
+pub(super) type DeliverFn = Arc<dyn Fn(Vec<Packet>) -> DeliverFuture + Send + Sync>;
 pub(super) type DeliverFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The accept loop. Aborting it closes all inbound connections.
-pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: Deliver) {
+pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: DeliverFn) {
     let slots = HandshakeSlots::new(shared.limits.max_unauthenticated);
     let mut connections = JoinSet::new();
-    let mut failures = LogLimit::default();
+    let mut failures = LogThrottle::default();
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -59,7 +59,7 @@ async fn serve(
     stream: TcpStream,
     from: SocketAddr,
     mut slot: HandshakeSlot,
-    deliver: Deliver,
+    deliver: DeliverFn,
 ) {
     let result = tokio::select! {
         result = authenticate(&shared, stream, from) => result,
@@ -140,7 +140,7 @@ async fn receive_loop(
     peer: &Peer,
     stream: Stream,
     session: Session,
-    deliver: &Deliver,
+    deliver: &DeliverFn,
 ) -> Result<Infallible, LinkError> {
     let timeout = shared.limits.read_timeout;
     let (read, write) = tokio::io::split(stream);

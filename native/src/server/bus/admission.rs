@@ -1,7 +1,8 @@
 //! Admission, the last stage of connection setup: each side verifies the other's data directory (ring rule 18).
 //!
-//! It precedes all other traffic, so a copy of a member can neither displace the member's connection nor change its
-//! address. Each side sends a frame with its claim, and then one with its verdict.
+//! It precedes all other traffic, so a node that runs on a copy of a member's directory can neither displace the member's
+//! connection nor change its address. Each side sends a *claim* (the history of starts on its directory), and then its
+//! *verdict* on the other's claim.
 
 use std::fmt;
 
@@ -21,8 +22,8 @@ use crate::server::net::stream::Stream;
 const MAX_PAYLOAD_BYTES: usize = 4096;
 
 /// Decides which peers to admit. The methods delegate to the driver.
-pub trait Gatekeeper: fmt::Debug + Send + Sync {
-    /// Returns the claim about its data directory that this node presents to peers.
+pub trait PeerVerifier: fmt::Debug + Send + Sync {
+    /// Returns the history of starts on this node's data directory, which it presents to peers.
     fn claim(&self) -> Claim;
     /// Verifies the claim of a peer that announces `address`.
     fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict;
@@ -34,9 +35,9 @@ pub trait Gatekeeper: fmt::Debug + Send + Sync {
 pub(super) async fn exchange(
     stream: &mut Stream,
     session: &Session,
-    gatekeeper: &dyn Gatekeeper,
+    gatekeeper: &dyn PeerVerifier,
 ) -> Result<(), LinkError> {
-    // Sequence numbers restart at 0 after admission. Later frames have other kinds, so these cannot be replayed as them.
+    // Sequence numbers restart at 0 after admission. Later frames have other kinds, so admission frames cannot be replayed.
     let mut channel = Channel {
         stream,
         encoder: FrameEncoder::new(session.send_integrity.clone()),

@@ -14,7 +14,7 @@ use super::frame::{FrameEncoder, FrameKind, FrameReader};
 use super::handshake::{self, DialRequest, Identity, Session};
 use super::packets::parts;
 use super::peer::{LinkState, Peer};
-use super::published::ACKNOWLEDGED_SINCE;
+use super::pubsub::MIN_ACK_PROTOCOL;
 use super::rejection::{LinkError, Rejection};
 use super::shared::Shared;
 use crate::server::net::stream::Stream;
@@ -101,8 +101,8 @@ pub(super) async fn run(shared: Arc<Shared>, peer: Arc<Peer>) {
         let started = Instant::now();
         peer.set_state(LinkState::Connecting);
         match connect_and_send(&shared, &peer, address).await {
-            Ok(Stop::Idle) => break,
-            Ok(Stop::AddressChanged) => {
+            Ok(StopReason::Idle) => break,
+            Ok(StopReason::AddressChanged) => {
                 // Restart from the preferred address.
                 attempts = 0;
                 continue;
@@ -159,7 +159,7 @@ fn log_failure(shared: &Shared, peer: &Peer, address: &str, error: &LinkError, i
 }
 
 /// The reason why a connection attempt ended without an error.
-enum Stop {
+enum StopReason {
     /// There is nothing to send.
     Idle,
     /// The peer's address may have changed.
@@ -167,7 +167,11 @@ enum Stop {
 }
 
 /// Connects once and sends until the connection is lost, or the peer is no longer needed.
-async fn connect_and_send(shared: &Shared, peer: &Peer, address: &str) -> Result<Stop, LinkError> {
+async fn connect_and_send(
+    shared: &Shared,
+    peer: &Peer,
+    address: &str,
+) -> Result<StopReason, LinkError> {
     // If this node has taken over the peer's address, it would connect to itself and log a rejection.
     if shared.own_address.address().as_deref() == Some(address) {
         return Err(LinkError::Lost(io::ErrorKind::AddrInUse.into()));
@@ -176,17 +180,17 @@ async fn connect_and_send(shared: &Shared, peer: &Peer, address: &str) -> Result
         node: Some(peer.node),
         is_probe: false,
     };
-    // An address that is no longer in use may take seconds to fail.
+    // Abandon the attempt if the address changes, because connecting to an obsolete one may take seconds to fail.
     let (stream, session) = tokio::select! {
         connected = connect(shared, address, request) => connected?,
-        () = peer.address_changed.notified() => return Ok(Stop::AddressChanged),
+        () = peer.address_changed.notified() => return Ok(StopReason::AddressChanged),
     };
     peer.protocol.fetch_max(session.protocol, Relaxed);
     peer.set_state(LinkState::Connected);
     peer.is_disconnected.store(false, Relaxed);
     tracing::info!(node = %format_args!("{:016x}", peer.node), address, "connected to peer");
     peer.drop_stale();
-    peer.published.rewind();
+    peer.pubsub_queue.rewind();
     let (read, write) = tokio::io::split(stream);
     let mut reader = FrameReader::new(read, session.receive_integrity, shared.limits.read_timeout);
     let mut sender = Sender {
@@ -198,7 +202,7 @@ async fn connect_and_send(shared: &Shared, peer: &Peer, address: &str) -> Result
         peer,
     };
     tokio::select! {
-        sent = sender.run(shared) => sent.map(|()| Stop::Idle),
+        sent = sender.run(shared) => sent.map(|()| StopReason::Idle),
         error = receive_responses(shared, peer, &mut reader) => Err(error),
     }
 }
@@ -215,7 +219,7 @@ async fn receive_responses(
                 shared.receive_gossip(peer.node, &frame.payload);
             }
             Ok(frame) if frame.kind == FrameKind::Ack => {
-                if let Err(error) = peer.published.acknowledge(&frame.payload) {
+                if let Err(error) = peer.pubsub_queue.acknowledge(&frame.payload) {
                     return error;
                 }
             }
@@ -247,8 +251,8 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
         loop {
             let batch = self.peer.queue.take(WRITE_BYTES);
             let published = match self.protocol {
-                ACKNOWLEDGED_SINCE.. => self.peer.published.take(),
-                _ => self.peer.published.take_unacknowledged(),
+                MIN_ACK_PROTOCOL.. => self.peer.pubsub_queue.take(),
+                _ => self.peer.pubsub_queue.take_unacknowledged(),
             };
             shared.check_protocol(self.protocol)?;
             let is_idle = batch.is_empty() && published.is_empty();
@@ -277,7 +281,7 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
                 let until_heartbeat = limits.heartbeat_interval.saturating_sub(elapsed);
                 tokio::select! {
                     () = self.peer.queue.wait_for_push() => {}
-                    () = self.peer.published.sendable() => {}
+                    () = self.peer.pubsub_queue.wait_for_data() => {}
                     () = tokio::time::sleep(until_heartbeat) => {}
                 }
             }

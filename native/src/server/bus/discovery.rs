@@ -89,7 +89,7 @@ async fn probe_address(shared: &Shared, address: &str) -> Result<ProbeResult, Li
     let mut reader = FrameReader::new(stream, session.receive_integrity, timeout);
     let gossip = reader.next(|_bytes| ()).await.ok();
     let gossip = gossip.and_then(|frame| shared.receive_gossip(session.node, &frame.payload));
-    Ok(match gossip.map(|gossip| gossip.member_of) {
+    Ok(match gossip.map(|gossip| gossip.cluster_mode) {
         Some(Some(mode)) => ProbeResult::Member(session.node, mode),
         Some(None) => ProbeResult::New(session.node),
         // Older versions send no gossip, and listen only once they are members.

@@ -10,13 +10,13 @@ use super::frame::{FrameDecoder, FrameEncoder, FrameKind, Integrity};
 use super::gossip::Gossip;
 use super::handshake::Hello;
 use super::packets::{self, Assembler};
-use super::published::{self, DeliveryCursor, Incoming, MessageHandler, Outgoing};
+use super::pubsub::{self, DeliveryCursor, Incoming, MessageHandler, Outgoing};
 use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
 
 /// The result of decoding a connection's bytes.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Decoded {
+pub struct DecodedStream {
     /// The kind and payload of each valid frame.
     pub frames: Vec<(u8, Bytes)>,
     /// The packets reassembled from the frames.
@@ -26,7 +26,7 @@ pub struct Decoded {
 }
 
 /// Decodes a byte stream that arrives in `pieces`, as after a handshake without a secret.
-pub fn decode_stream(pieces: &[&[u8]]) -> Decoded {
+pub fn decode_stream(pieces: &[&[u8]]) -> DecodedStream {
     let mut decoder = FrameDecoder::new(Integrity::Checksum);
     let mut assembler = Assembler::default();
     let (cursor, handler) = (DeliveryCursor::default(), MessageHandler::default());
@@ -35,7 +35,7 @@ pub fn decode_stream(pieces: &[&[u8]]) -> Decoded {
     let outgoing = Outgoing::new(0, Duration::ZERO);
     outgoing.take();
     let mut buffer = BytesMut::new();
-    let mut decoded = Decoded::default();
+    let mut decoded = DecodedStream::default();
     for piece in pieces {
         buffer.extend_from_slice(piece);
         loop {
@@ -123,8 +123,8 @@ pub fn is_gossip(bytes: &[u8]) -> bool {
 
 /// Whether `bytes` are a valid Pub/Sub message. Panics if it does not round-trip.
 pub fn is_message(bytes: &[u8]) -> bool {
-    let message = published::decode(Bytes::copy_from_slice(bytes));
-    if let Some(encoded) = message.as_ref().and_then(published::encode) {
+    let message = pubsub::decode(Bytes::copy_from_slice(bytes));
+    if let Some(encoded) = message.as_ref().and_then(pubsub::encode) {
         assert_eq!(encoded, bytes);
     }
     message.is_some()

@@ -43,7 +43,7 @@ pub(super) struct AddressRecord {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Gossip {
     /// The mode of the cluster that the sender belongs to, if it belongs to one.
-    pub(super) member_of: Option<Mode>,
+    pub(super) cluster_mode: Option<Mode>,
     /// The sender's clock, in Unix milliseconds.
     pub(super) clock_ms: Option<u64>,
     pub(super) records: Vec<AddressRecord>,
@@ -51,7 +51,7 @@ pub(super) struct Gossip {
 
 impl Gossip {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let flags = match self.member_of {
+        let flags = match self.cluster_mode {
             None => 0,
             Some(Mode::Cluster) => FLAG_MEMBER,
             Some(Mode::Standalone) => FLAG_MEMBER | FLAG_STANDALONE,
@@ -98,7 +98,7 @@ impl Gossip {
             });
         }
         Some(Self {
-            member_of: (flags & FLAG_MEMBER != 0).then_some(match flags & FLAG_STANDALONE {
+            cluster_mode: (flags & FLAG_MEMBER != 0).then_some(match flags & FLAG_STANDALONE {
                 0 => Mode::Cluster,
                 _ => Mode::Standalone,
             }),
@@ -120,7 +120,7 @@ impl Shared {
         let members = peers.iter().filter(|peer| peer.is_member());
         let others = members.filter_map(|peer| peer.address_record());
         let gossip = Gossip {
-            member_of: self.member_of.get().copied(),
+            cluster_mode: self.cluster_mode.get().copied(),
             clock_ms: Some(unix_time_ms()),
             records: own.into_iter().chain(others).collect(),
         };
@@ -162,7 +162,7 @@ mod tests {
             address: address.into(),
         };
         let gossip = Gossip {
-            member_of: Some(Mode::Standalone),
+            cluster_mode: Some(Mode::Standalone),
             clock_ms: Some(1_700_000_000_000),
             records: vec![record(1, "a.b:7000"), record(2, "[::1]:1")],
         };

@@ -34,7 +34,7 @@ const STATUS_OK: u8 = 0;
 const FLAG_SECRET: u8 = 1;
 /// The connection is a probe: the dialler only wants to identify the node at this address.
 const FLAG_PROBE: u8 = 2;
-/// The sender has a lineage. If both sides have one, admission follows the handshake.
+/// The sender records its data directory's history (lineage). If both sides do, they verify it after the handshake.
 const FLAG_LINEAGE: u8 = 4;
 
 /// Domain separation labels for the HMACs; none is a prefix of another.
@@ -97,7 +97,7 @@ pub(super) struct Session {
     pub(super) address: String,
     /// Whether the dialler only wants to identify the acceptor.
     pub(super) is_probe: bool,
-    /// Whether claims and verdicts must be exchanged next.
+    /// Whether the two sides must verify each other's data directories next.
     pub(super) needs_admission: bool,
     pub(super) send_integrity: Integrity,
     pub(super) receive_integrity: Integrity,

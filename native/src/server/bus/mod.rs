@@ -2,7 +2,7 @@
 //!
 //! Each node connects to every other node and sends on its own outgoing connection. Sending never blocks replication:
 //! packets that cannot be sent are dropped and counted, which the protocol tolerates. Pub/Sub publishers are subject
-//! to backpressure instead (see [`Backlog`]).
+//! to backpressure instead (see [`CongestedPeers`]).
 //!
 //! A peer must authenticate with the cluster [`Secret`] or a [`Tls`] certificate, or with both if both are configured.
 //! With neither, the bus listens only on loopback addresses. A secret authenticates traffic but does not encrypt it;
@@ -21,7 +21,7 @@ mod handshake;
 mod own_address;
 mod packets;
 mod peer;
-mod published;
+mod pubsub;
 mod queue;
 mod rejection;
 mod secret;
@@ -55,19 +55,19 @@ use crate::server::failure::Failure;
 
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{has_specific_host, strip_wildcard_host};
-pub use admission::Gatekeeper;
+pub use admission::PeerVerifier;
 pub(crate) use discovery::ProbeResult;
 pub use peer::{Link, LinkState};
-pub use published::{Backlog, Gap, PubSubMessage};
+pub use pubsub::{CongestedPeers, Gap, PubSubMessage};
 pub use rejection::Rejection;
 pub use secret::Secret;
 pub use shared::Limits;
 pub use tls::Tls;
 pub use version::PROTOCOL;
 
-use crate::server::data_dir::saved_map::LastMap;
+use crate::server::data_dir::saved_map::MapFile;
 use crate::server::process::task::boxed;
-use accept::Deliver;
+use accept::DeliverFn;
 use handshake::Identity;
 use peer::Peer;
 use rejection::LinkError;
@@ -90,15 +90,15 @@ pub struct BusConfig {
     /// from its connections to peers.
     pub announce: Option<String>,
     /// The mode of the cluster that the node already belongs to, if any.
-    pub member_of: Option<Mode>,
+    pub cluster_mode: Option<Mode>,
     /// The shared secret that peers must prove they know.
     pub secret: Option<Secret>,
     /// The certificates for mutual TLS.
     pub tls: Option<Tls>,
     /// Persists the latest cluster map, so that the node can find its peers after a restart.
-    pub last_map: Option<Arc<LastMap>>,
+    pub map_file: Option<Arc<MapFile>>,
     /// Verifies the data directories of peers. Without one, all peers are admitted.
-    pub gatekeeper: Option<Arc<dyn Gatekeeper>>,
+    pub peer_verifier: Option<Arc<dyn PeerVerifier>>,
     /// Timeouts and size limits.
     pub limits: Limits,
 }
@@ -110,11 +110,11 @@ impl BusConfig {
             node,
             listen,
             announce: None,
-            member_of: None,
+            cluster_mode: None,
             secret: None,
             tls: None,
-            last_map: None,
-            gatekeeper: None,
+            map_file: None,
+            peer_verifier: None,
             limits: Limits::default(),
         }
     }
@@ -143,8 +143,8 @@ pub struct Bus(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
-    local: SocketAddr,
-    last_map: Option<Arc<LastMap>>,
+    local_address: SocketAddr,
+    map_file: Option<Arc<MapFile>>,
     listener: Mutex<ListenerState>,
 }
 
@@ -159,7 +159,7 @@ impl Bus {
     /// Binds the port. Connections are not accepted until [`start`](Self::start) is called.
     ///
     /// # Errors
-    /// configured.
+    /// Fails if the port cannot be bound, or if the address is not loopback and neither a secret nor TLS is configured.
     ///
     /// # Panics
     /// Panics if called outside a tokio runtime.
@@ -189,21 +189,21 @@ impl Bus {
             tls: config.tls,
             protocol: PROTOCOL,
             oldest_protocol: version::OLDEST_PROTOCOL,
-            has_lineage: config.gatekeeper.is_some(),
+            has_lineage: config.peer_verifier.is_some(),
         };
-        let local = listener.local_addr().unwrap_or(config.listen);
+        let local_address = listener.local_addr().unwrap_or(config.listen);
         if identity.announce.is_empty() {
-            identity.announce = client_address(local).unwrap_or_default();
+            identity.announce = client_address(local_address).unwrap_or_default();
         }
         let handle = Handle::current();
-        let shared = Shared::new(identity, config.limits, config.gatekeeper, handle);
-        if let Some(mode) = config.member_of {
-            shared.member_of.get_or_init(|| mode);
+        let shared = Shared::new(identity, config.limits, config.peer_verifier, handle);
+        if let Some(mode) = config.cluster_mode {
+            shared.cluster_mode.get_or_init(|| mode);
         }
         Ok(Self(Arc::new(Inner {
             shared: Arc::new(shared),
-            local,
-            last_map: config.last_map,
+            local_address,
+            map_file: config.map_file,
             listener: Mutex::new(ListenerState::Bound(listener)),
         })))
     }
@@ -224,7 +224,7 @@ impl Bus {
         let _runtime_guard = shared.handle.enter();
         match listener.try_clone().and_then(AsyncTcpListener::from_std) {
             Ok(listener) => {
-                let deliver: Deliver = Arc::new(move |packets| Box::pin(deliver(packets)));
+                let deliver: DeliverFn = Arc::new(move |packets| Box::pin(deliver(packets)));
                 let task = accept::listen(Arc::clone(shared), listener, deliver);
                 *state = ListenerState::Started(shared.handle.spawn(boxed(task)));
             }
@@ -234,7 +234,7 @@ impl Bus {
 
     /// Registers callbacks for Pub/Sub messages from other nodes (`on_message`) and for notices of dropped messages
     /// (`on_gap`). Neither may block. Only the first call has any effect.
-    pub fn on_published(
+    pub fn set_pubsub_handlers(
         &self,
         on_message: impl Fn(PubSubMessage) + Send + Sync + 'static,
         on_gap: impl Fn(&Gap) + Send + Sync + 'static,
@@ -243,21 +243,21 @@ impl Bus {
     }
 
     /// Queues a message of at most [`PubSubMessage::MAX_BYTES`] for the other members.
-    pub fn publish(&self, published: &PubSubMessage) -> Backlog {
+    pub fn publish(&self, published: &PubSubMessage) -> CongestedPeers {
         let mut peers = self.0.shared.peers();
         peers.retain(|peer| peer.is_member());
-        Backlog::push(published, peers)
+        CongestedPeers::push(published, peers)
     }
 
     /// The number of dropped Pub/Sub messages, counted once per destination node.
     pub fn dropped_messages(&self) -> u64 {
         let peers = self.0.shared.peers();
-        peers.iter().map(|peer| peer.published.dropped()).sum()
+        peers.iter().map(|peer| peer.pubsub_queue.dropped()).sum()
     }
 
     /// The address that the bus is bound to.
     pub fn local_address(&self) -> SocketAddr {
-        self.0.local
+        self.0.local_address
     }
 
     /// Connects to the node whose client address is `address` (`HOST:PORT`) and returns its ID. The address is
@@ -336,8 +336,8 @@ impl Bus {
     }
 
     /// The number of packets dropped because the recipient's address was unknown.
-    pub fn unaddressed(&self) -> u64 {
-        self.0.shared.unaddressed.load(Relaxed)
+    pub fn unroutable_packets(&self) -> u64 {
+        self.0.shared.unroutable_packets.load(Relaxed)
     }
 
     /// Waits up to 500 ms for queued packets to be sent, then closes all connections and releases the port.
@@ -368,7 +368,7 @@ impl Transport for Bus {
         match peer.filter(|peer| shared.ensure_sender(peer)) {
             Some(peer) => packets::encode(packet, &mut |bytes| peer.queue.push(bytes)),
             None => {
-                shared.unaddressed.fetch_add(1, Relaxed);
+                shared.unroutable_packets.fetch_add(1, Relaxed);
             }
         }
     }
@@ -378,7 +378,7 @@ impl Transport for Bus {
     }
 
     fn persist_map(&self, map: &ClusterMap) -> Pin<Box<dyn Task>> {
-        match &self.0.last_map {
+        match &self.0.map_file {
             Some(last_map) => Box::pin(Arc::clone(last_map).save(map.clone())),
             None => Box::pin(async {}),
         }
@@ -407,7 +407,7 @@ impl fmt::Debug for Bus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Bus")
             .field("identity", &self.0.shared.identity)
-            .field("local", &self.0.local)
+            .field("local", &self.0.local_address)
             .finish_non_exhaustive()
     }
 }
@@ -416,7 +416,7 @@ impl fmt::Debug for Bus {
 async fn drain(shared: &Shared) {
     let has_queued = |peer: &Arc<Peer>| {
         peer.state() == LinkState::Connected
-            && (peer.queue.bytes() > 0 || !peer.published.is_empty())
+            && (peer.queue.bytes() > 0 || !peer.pubsub_queue.is_empty())
     };
     while shared.peers().iter().any(has_queued) {
         tokio::time::sleep(Duration::from_millis(5)).await;

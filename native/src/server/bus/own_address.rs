@@ -12,10 +12,10 @@ use crate::server::process::unix_time_ms;
 pub(super) struct OwnAddress {
     /// HOST:PORT; `:PORT` if the host is to be learned, empty if there is no such address at all.
     configured: String,
-    learned: Mutex<Learned>,
+    learned: Mutex<LearnedAddress>,
 }
 
-struct Learned {
+struct LearnedAddress {
     ip: Option<IpAddr>,
     /// Orders this node's announcements of its address, also across restarts.
     version: u64,
@@ -26,7 +26,7 @@ impl OwnAddress {
     pub(super) fn new(configured: &str) -> Self {
         Self {
             configured: strip_wildcard_host(configured),
-            learned: Mutex::new(Learned {
+            learned: Mutex::new(LearnedAddress {
                 ip: None,
                 version: unix_time_ms(),
             }),

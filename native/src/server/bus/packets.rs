@@ -15,7 +15,7 @@ pub(super) const SPLIT_BYTES: usize = 1 << 20;
 /// The maximum payload of a sent frame. Small enough not to delay heartbeats for long.
 pub(super) const PART_BYTES: usize = 1 << 20;
 
-/// Large enough for the largest entry that the log allows.
+/// The maximum size of a reassembled packet, enough for the largest entry that the log allows.
 const MAX_PACKET_BYTES: usize = (1 << 30) + MAX_PAYLOAD_BYTES;
 
 /// The limit on a packet's bytes other than strings and payloads. Each such byte may decode to a hundred in memory.

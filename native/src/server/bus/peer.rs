@@ -13,7 +13,7 @@ use trilith_cluster::ring::NodeId;
 use super::address::has_specific_host;
 use super::dial::entropy;
 use super::gossip::AddressRecord;
-use super::published::{DeliveryCursor, Outgoing};
+use super::pubsub::{DeliveryCursor, Outgoing};
 use super::queue::Queue;
 use super::shared::Limits;
 
@@ -109,7 +109,7 @@ pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) queue: Queue,
     /// The outgoing Pub/Sub messages, which are queued separately from the ring's packets.
-    pub(super) published: Outgoing,
+    pub(super) pubsub_queue: Outgoing,
     /// The position of the next Pub/Sub message to deliver from this peer.
     pub(super) cursor: DeliveryCursor,
     pub(super) sent_bytes: AtomicU64,
@@ -130,7 +130,7 @@ impl Peer {
         Arc::new(Self {
             node,
             queue: Queue::new(limits.queue_bytes),
-            published: Outgoing::new(entropy(), limits.stall_timeout),
+            pubsub_queue: Outgoing::new(entropy(), limits.stall_timeout),
             cursor: DeliveryCursor::default(),
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
@@ -241,7 +241,7 @@ impl Peer {
     /// Drops queued packets and messages that became stale while there was no connection.
     pub(super) fn drop_stale(&self) {
         self.queue.drop_stale();
-        self.published.drop_stale();
+        self.pubsub_queue.drop_stale();
     }
 
     /// Closes the outbound connection, and clears the queues.
@@ -251,7 +251,7 @@ impl Peer {
             task.abort();
         }
         self.queue.clear();
-        self.published.clear();
+        self.pubsub_queue.clear();
         self.set_state(LinkState::Idle);
     }
 

@@ -9,7 +9,7 @@ use std::{fmt, io};
 use parking_lot::Mutex;
 
 use super::tls;
-use crate::server::process::log_limit::LogLimit;
+use crate::server::process::log_limit::LogThrottle;
 
 /// The reason why a connection was rejected or dropped. The discriminants are part of the wire protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -215,7 +215,7 @@ impl fmt::Display for LinkError {
 #[derive(Debug, Default)]
 pub(super) struct RejectionStats {
     counts: [AtomicU64; Rejection::ALL.len()],
-    log_limits: Mutex<[LogLimit; Rejection::ALL.len()]>,
+    log_limits: Mutex<[LogThrottle; Rejection::ALL.len()]>,
 }
 
 impl RejectionStats {

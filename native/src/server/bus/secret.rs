@@ -12,7 +12,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use crate::server::failure::Failure;
-use crate::server::net::credentials::{FileContent, Reloadable, warn_if_open_to_others};
+use crate::server::net::credentials::{FileContent, Reloadable, warn_if_too_permissive};
 
 /// A shorter secret could be brute-forced from a recorded handshake.
 const MIN_SECRET_BYTES: usize = 16;
@@ -47,7 +47,7 @@ impl Secret {
     /// Fails if the file cannot be read or its contents are invalid.
     pub fn read(file: &Path) -> Result<Self, Failure> {
         let reloadable = Reloadable::read("cluster bus", vec![file.to_owned()], parse_file)?;
-        warn_if_open_to_others(file);
+        warn_if_too_permissive(file);
         Ok(Self(Arc::new(reloadable)))
     }
 
@@ -57,8 +57,8 @@ impl Secret {
     }
 
     #[cfg(test)]
-    pub(super) fn allow_reload(&self) {
-        self.0.allow_reload();
+    pub(super) fn expire_check_interval(&self) {
+        self.0.expire_check_interval();
     }
 }
 

@@ -11,11 +11,11 @@ use trilith_cluster::ring::meta::ClusterMap;
 use trilith_cluster::ring::{Mode, NodeId};
 use trilith_store::sorted::SortedMap;
 
-use super::admission::{self, Gatekeeper};
+use super::admission::{self, PeerVerifier};
 use super::handshake::{Identity, Session};
 use super::own_address::OwnAddress;
 use super::peer::Peer;
-use super::published::MessageHandler;
+use super::pubsub::MessageHandler;
 use super::rejection::{LinkError, RejectionStats};
 use super::{dial, version};
 use crate::server::net::stream::Stream;
@@ -70,7 +70,7 @@ pub(super) struct Shared {
     /// This node's advertised address.
     pub(super) own_address: OwnAddress,
     /// The mode of this node's cluster, once it belongs to one.
-    pub(super) member_of: OnceLock<Mode>,
+    pub(super) cluster_mode: OnceLock<Mode>,
     /// Incremented whenever the known addresses of members change.
     pub(super) gossip_version: AtomicU64,
     /// The oldest protocol version that the cluster map allows.
@@ -78,12 +78,12 @@ pub(super) struct Shared {
     pub(super) limits: Limits,
     pub(super) rejections: RejectionStats,
     /// The number of packets for nodes whose address is unknown.
-    pub(super) unaddressed: AtomicU64,
+    pub(super) unroutable_packets: AtomicU64,
     /// Receives the Pub/Sub messages that clients of other nodes publish.
     pub(super) message_handler: MessageHandler,
     pub(super) handle: Handle,
-    /// Dropped when the bus is closed, because it holds the driver.
-    gatekeeper: Mutex<Option<Arc<dyn Gatekeeper>>>,
+    /// Dropped when the bus is closed, because it keeps a reference to the driver.
+    peer_verifier: Mutex<Option<Arc<dyn PeerVerifier>>>,
     registry: Mutex<Registry>,
 }
 
@@ -108,21 +108,21 @@ impl Shared {
     pub(super) fn new(
         identity: Identity,
         limits: Limits,
-        gatekeeper: Option<Arc<dyn Gatekeeper>>,
+        gatekeeper: Option<Arc<dyn PeerVerifier>>,
         handle: Handle,
     ) -> Self {
         Self {
             own_address: OwnAddress::new(&identity.announce),
-            member_of: OnceLock::new(),
+            cluster_mode: OnceLock::new(),
             gossip_version: AtomicU64::new(1),
             oldest_protocol: AtomicU16::new(identity.oldest_protocol),
             identity,
             limits,
             rejections: RejectionStats::default(),
-            unaddressed: AtomicU64::new(0),
+            unroutable_packets: AtomicU64::new(0),
             message_handler: MessageHandler::default(),
             handle,
-            gatekeeper: Mutex::new(gatekeeper),
+            peer_verifier: Mutex::new(gatekeeper),
             registry: Mutex::default(),
         }
     }
@@ -136,7 +136,7 @@ impl Shared {
         }
     }
 
-    /// Runs the mutual admission check, if the handshake requires it.
+    /// Verifies the peer's data directory and has this node's verified, if the handshake requires it.
     pub(super) async fn admit(
         &self,
         stream: &mut Stream,
@@ -145,7 +145,7 @@ impl Shared {
         if !session.needs_admission {
             return Ok(());
         }
-        let gatekeeper = self.gatekeeper.lock().clone();
+        let gatekeeper = self.peer_verifier.lock().clone();
         let gatekeeper = gatekeeper.ok_or_else(LinkError::closed)?;
         admission::exchange(stream, session, &*gatekeeper).await
     }
@@ -195,7 +195,7 @@ impl Shared {
         self.oldest_protocol
             .fetch_max(version::min_protocol_for(map.semantics), Relaxed);
         if map.members.contains_key(&self.identity.node) {
-            self.member_of.get_or_init(|| map.mode);
+            self.cluster_mode.get_or_init(|| map.mode);
         }
         for peer in registry.peers.values() {
             if !map.members.contains_key(&peer.node) {
@@ -239,7 +239,7 @@ impl Shared {
 
     /// Closes all connections, and prevents new ones.
     pub(super) fn close(&self) {
-        self.gatekeeper.lock().take();
+        self.peer_verifier.lock().take();
         let mut registry = self.registry.lock();
         registry.is_closed = true;
         for peer in std::mem::take(&mut registry.peers).into_values() {

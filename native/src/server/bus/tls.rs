@@ -22,7 +22,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::handshake::linger;
 use super::rejection::{LinkError, Rejection};
 use crate::server::failure::Failure;
-use crate::server::net::credentials::{FileContent, PemLoader, Reloadable, warn_if_open_to_others};
+use crate::server::net::credentials::{FileContent, PemLoader, Reloadable, warn_if_too_permissive};
 use crate::server::net::stream::Stream;
 
 /// The first byte of a TLS connection: the type of a handshake record. A plaintext connection starts with the bus's magic.
@@ -58,7 +58,7 @@ impl Tls {
     pub fn read(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, Failure> {
         let files = [certificate, key, authority].map(PathBuf::from);
         let reloadable = Reloadable::read("cluster bus", files.into(), Endpoints::from_pem)?;
-        warn_if_open_to_others(key);
+        warn_if_too_permissive(key);
         Ok(Self(Arc::new(reloadable)))
     }
 
@@ -88,8 +88,8 @@ impl Tls {
     }
 
     #[cfg(test)]
-    pub(super) fn allow_reload(&self) {
-        self.0.allow_reload();
+    pub(super) fn expire_check_interval(&self) {
+        self.0.expire_check_interval();
     }
 }
 
@@ -115,7 +115,7 @@ impl Endpoints {
             roots: Arc::clone(&roots),
             provider: Arc::clone(&provider),
         });
-        // All peers are nodes, so none needs an older version.
+        // Allow only TLS 1.3: all peers are Trilith nodes, so none needs an older version.
         let versions = [&rustls::version::TLS13];
         let mut client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&versions)
@@ -125,7 +125,7 @@ impl Endpoints {
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
             .map_err(key_pair_error)?;
         client.enable_sni = false;
-        // Connections are long-lived, and the certificate must be verified for each.
+        // Disable session resumption: connections are long-lived, and the certificate must be verified for each.
         client.resumption = Resumption::disabled();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))

@@ -16,10 +16,10 @@ pub(super) const OLDEST_PROTOCOL: u16 = 2;
 /// The first version in which a node reports its cluster membership to a new peer.
 pub(super) const MIN_GOSSIP_PROTOCOL: u16 = 4;
 
-/// The first version in which nodes verify the lineage of each other's data directories.
+/// The first version in which nodes verify the history (lineage) of each other's data directories.
 pub(super) const MIN_LINEAGE_PROTOCOL: u16 = 5;
 
-/// Returns the newest semantics that a node of this protocol version supports.
+/// Returns the newest version of command semantics that a node of this protocol version supports.
 pub(super) fn semantics_of(protocol: u16) -> u8 {
     match protocol {
         ..=OLDEST_PROTOCOL => OLDEST_SEMANTICS,

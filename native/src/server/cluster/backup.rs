@@ -28,7 +28,7 @@ pub async fn handle(args: &[Bytes], session: &mut ClusterSession, member: &Membe
             open_pinned(range, session)
         }
         [arg, range, source] if is_keyword(arg, "open") && is_keyword(source, "kept") => {
-            spans::open_kept(range, session, member)
+            spans::open_retained(range, session, member)
         }
         [arg] if is_keyword(arg, "split") => spans::split(session, member),
         [arg, boundary] if is_keyword(arg, "seek") => spans::seek(boundary, session),
@@ -102,7 +102,7 @@ fn open_pinned(range: &Bytes, session: &mut ClusterSession) -> Reply {
 async fn next_part(as_rdb: bool, session: &mut ClusterSession, member: &Member) -> Reply {
     let view = member.view();
     let map = view.map.as_ref();
-    let rate = map.map_or(u64::MAX, |map| map.moving.bytes_per_second);
+    let rate = map.map_or(u64::MAX, |map| map.rebalancing.bytes_per_second);
     let Some(open) = &mut session.backup else {
         return NOT_OPEN;
     };

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::{Command, Reply, ScanArgs, Session, parse_integer, subcommand};
+use trilith_redis::command::{Command, Reply, ScanArgs, SessionCommand, parse_integer, subcommand};
 use trilith_redis::slot::{SLOTS, slot_of};
 
 use super::topology::SlotRun;
@@ -19,20 +19,20 @@ const SCAN_COUNT: u64 = 1000;
 
 /// Handles a cluster command. `args` includes the command name, and its arity has been checked.
 pub async fn handle(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     state: &mut ClusterSession,
     member: &Member,
 ) -> Reply {
     let view = member.view();
     match session {
-        Session::Ring => ring_command::handle(args, state, member).await,
-        Session::Asking => Reply::error(
+        SessionCommand::Ring => ring_command::handle(args, state, member).await,
+        SessionCommand::Asking => Reply::error(
             "ERR ASKING is not supported: Trilith never sends ASK redirections, so send the command without \
              ASKING",
         ),
-        Session::ReadOnly | Session::ReadWrite => {
-            state.reads_replicas = session == Session::ReadOnly;
+        SessionCommand::ReadOnly | SessionCommand::ReadWrite => {
+            state.is_readonly = session == SessionCommand::ReadOnly;
             Reply::OK
         }
         _ => {
@@ -69,12 +69,12 @@ async fn handle_cluster(
             Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
         }
         ("links", _) => links(&member.bus.links()),
-        (name, args) => describe(name, args, topology).unwrap_or_else(|| spec.help()),
+        (name, args) => topology_reply(name, args, topology).unwrap_or_else(|| spec.help()),
     })
 }
 
 /// Handles the CLUSTER subcommands that need only the topology.
-pub(super) fn describe(name: &str, args: &[Bytes], topology: &Topology<'_>) -> Option<Reply> {
+pub(super) fn topology_reply(name: &str, args: &[Bytes], topology: &Topology<'_>) -> Option<Reply> {
     Some(match (name, args) {
         ("slots", _) => slots(topology),
         ("shards", _) => shards(topology),

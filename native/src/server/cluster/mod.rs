@@ -34,7 +34,7 @@ pub struct ClusterSession {
     /// Whether the client has requested the slot map. Its commands are then redirected instead of forwarded.
     pub is_cluster_aware: bool,
     /// Whether the client has sent READONLY, which lets followers on this node serve its reads.
-    pub reads_replicas: bool,
+    pub is_readonly: bool,
     /// The backup that the client is reading.
     backup: Option<OpenBackup>,
     /// The ranges that the client has pinned for a backup.

@@ -29,10 +29,11 @@ pub fn redirect(
     let view = view.get_or_insert_with(|| member.view());
     let topology = Topology::new(view, member.address(), &session.rewriter);
     let leads = |range| member.leads(range);
-    moved(command, &topology, session.reads_replicas, leads)
+    moved(command, &topology, session.is_readonly, leads)
 }
 
-/// Returns the redirection for a cluster-aware client. `leads` is more current than `topology`.
+/// Returns the redirection for a cluster-aware client. `leads` tells whether this node leads a range, and is more current
+/// than `topology`.
 pub(super) fn moved(
     command: &Command,
     topology: &Topology<'_>,

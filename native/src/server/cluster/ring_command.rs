@@ -17,7 +17,7 @@ use crate::server::Member;
 #[derive(Debug, PartialEq)]
 pub(super) enum Operation {
     Propose(Proposal),
-    /// Transfers leadership to the given node or, by default, to the fittest one.
+    /// Transfers leadership to the given node or, by default, to the best candidate.
     Transfer(RangeId, Option<NodeId>),
     /// Makes the local replica the leader of a range whose other replicas are lost.
     Recover(RangeId),
@@ -126,7 +126,7 @@ fn parse_proposal(name: &str, args: &[Bytes], view: &View) -> Result<Proposal, R
             let seconds: u32 = parse_number(seconds)?;
             Ok(Proposal::ReplaceAfter(1000 * u64::from(seconds)))
         }
-        ("moving", args) => parse_moving(args, map.moving).map(Proposal::MoveSettings),
+        ("moving", args) => parse_move_settings(args, map.rebalancing).map(Proposal::MoveSettings),
         _ => Err(Reply::SYNTAX),
     }
 }
@@ -136,14 +136,15 @@ fn parse_number<T: TryFrom<i64>>(arg: &[u8]) -> Result<T, Reply> {
     T::try_from(number).map_err(|_| Reply::NOT_AN_INTEGER)
 }
 
-fn parse_moving(args: &[Bytes], current: MoveSettings) -> Result<MoveSettings, Reply> {
+fn parse_move_settings(args: &[Bytes], current: MoveSettings) -> Result<MoveSettings, Reply> {
     let with_paused = |paused| Ok(MoveSettings { paused, ..current });
     match args {
         [arg] if arg.eq_ignore_ascii_case(b"pause") => with_paused(true),
         [arg] if arg.eq_ignore_ascii_case(b"resume") => with_paused(false),
         [arg, bytes, concurrency] if arg.eq_ignore_ascii_case(b"rate") => {
-            let (bytes_per_second, at_once) = (parse_number(bytes)?, parse_number(concurrency)?);
-            if bytes_per_second == 0 || at_once == 0 {
+            let (bytes_per_second, max_concurrent) =
+                (parse_number(bytes)?, parse_number(concurrency)?);
+            if bytes_per_second == 0 || max_concurrent == 0 {
                 return Err(rejection(
                     "both limits must be greater than 0: use RING MOVING PAUSE to stop rebalancing",
                 ));
@@ -151,7 +152,7 @@ fn parse_moving(args: &[Bytes], current: MoveSettings) -> Result<MoveSettings, R
             Ok(MoveSettings {
                 paused: current.paused,
                 bytes_per_second,
-                at_once,
+                max_concurrent,
             })
         }
         _ => Err(Reply::SYNTAX),

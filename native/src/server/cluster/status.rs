@@ -20,7 +20,8 @@ struct Status {
     version: u64,
     mode: Mode,
     quorum: Option<QuorumStatus>,
-    moving: Option<MoveSettings>,
+    #[serde(rename = "moving")]
+    rebalancing: Option<MoveSettings>,
     members: Vec<MemberStatus>,
     progress: ProgressStatus,
     /// The setting of RING REPLACE-AFTER; 0 if it is off.
@@ -75,10 +76,11 @@ struct MemberStatus {
     zone: String,
     weight: u32,
     state: &'static str,
-    silent: bool,
+    #[serde(rename = "silent")]
+    is_unreachable: bool,
     /// The condition that the member last reported; null if it is unreachable or runs an older version.
     condition: Option<&'static str>,
-    /// Whether the member has failed repeatedly, and does not get its ranges back yet.
+    /// Whether the member has failed repeatedly, so that the leadership of its ranges is not returned to it yet.
     on_probation: bool,
     /// The number of ranges for which clients are directed to the member.
     #[serde(rename = "masters")]
@@ -125,7 +127,7 @@ pub fn status(view: &View, topology: &Topology<'_>, health: NodeHealth) -> Strin
         version: topology.version(),
         mode: topology.mode(),
         quorum: map.map(|map| quorum(map.quorum)),
-        moving: map.map(|map| map.moving),
+        rebalancing: map.map(|map| map.rebalancing),
         members: map.map_or_else(Vec::new, |map| members(map, view, topology)),
         progress: ProgressStatus {
             with_leader: view.progress.led,
@@ -141,9 +143,9 @@ pub fn status(view: &View, topology: &Topology<'_>, health: NodeHealth) -> Strin
 
 fn quorum(quorum: Quorum) -> QuorumStatus {
     QuorumStatus {
-        n: quorum.replicas(),
-        w: quorum.acknowledge(),
-        r: quorum.read(),
+        n: quorum.replica_count(),
+        w: quorum.write_quorum(),
+        r: quorum.read_quorum(),
     }
 }
 
@@ -158,7 +160,7 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
     };
     let member = |(&node, info): (&NodeId, &MemberInfo)| MemberStatus {
         id: short_id(node),
-        address: topology.known_address(node),
+        address: topology.address_for_tools(node),
         zone: info.zone.clone(),
         weight: info.weight,
         state: match info.state {
@@ -166,7 +168,7 @@ fn members(map: &ClusterMap, view: &View, topology: &Topology<'_>) -> Vec<Member
             State::Active => "active",
             State::Draining => "draining",
         },
-        silent: topology.is_unreachable(node),
+        is_unreachable: topology.is_unreachable(node),
         condition: view.conditions.get(&node).map(|condition| condition.name()),
         on_probation: view.on_probation.contains(&node),
         leaders: leaders(node),

@@ -8,7 +8,7 @@ use trilith_redis::command::testing::split_args as split;
 use trilith_redis::command::{Encoder, Protocol, Reply};
 use trilith_redis::slot::RANGE_COUNT;
 
-use super::commands::describe;
+use super::commands::topology_reply;
 use super::{HostRewriter, Topology};
 
 pub const A: NodeId = NodeId(0xa1);
@@ -87,7 +87,7 @@ pub fn replicas() -> Vec<RangeStatus> {
 pub fn cluster_with(view: &View, rewriter: &HostRewriter, line: &str) -> Reply {
     let name = line.split(' ').next().unwrap();
     let topology = Topology::new(view, ADDRESS, rewriter);
-    describe(name, &split(line)[1..], &topology).unwrap()
+    topology_reply(name, &split(line)[1..], &topology).unwrap()
 }
 
 pub fn cluster(view: &View, line: &str) -> Reply {

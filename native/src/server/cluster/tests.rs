@@ -328,7 +328,7 @@ async fn hello_and_info_report_cluster_mode() {
 fn info_and_the_metrics_count_members_and_replicas() {
     let replicas = [replicas(), vec![replica(META, "master")]].concat();
     let stats = ClusterStats::new(&interleaved(), &replicas, &[]);
-    let fields = [stats.replication(), stats.cluster()].concat();
+    let fields = [stats.replication_fields(), stats.cluster_fields()].concat();
     let fields = fields.iter().map(|(name, value)| format!("{name}:{value}"));
     assert_eq!(
         fields.collect::<Vec<_>>().join(" "),
@@ -376,7 +376,7 @@ fn a_connection_can_raise_its_quorums_but_not_lower_them() {
 fn wait_counts_the_followers_guaranteed_to_have_the_writes() {
     let (session, mut replicas) = (&mut Quorums::default(), replicas());
     let followers =
-        |session: &_, replicas: &_| consistency::followers(session, &interleaved(), replicas);
+        |session: &_, replicas: &_| consistency::follower_count(session, &interleaved(), replicas);
     assert_eq!(followers(session, &replicas[..]), 1);
     // A range that is not replicated yet acknowledges writes without any follower.
     replicas[1].w = 1;

@@ -157,13 +157,13 @@ impl<'a> Topology<'a> {
         let map = self.view.map.as_ref();
         let member = map.and_then(|map| map.members.get(&node));
         let address = member.map(|member| member.address.as_str());
-        // Until another node has reported this node's host, the cluster map may have the port of an earlier run.
+        // Until another node has reported this node's host, the cluster map may have the port from before the last restart.
         let is_usable = |address: &&str| node != self.view.me || has_specific_host(address);
         address.filter(is_usable).unwrap_or(self.own_address)
     }
 
     /// Returns a node's address for the tools, which is not rewritten unless it lacks a host.
-    pub fn known_address(&self, node: NodeId) -> String {
+    pub fn address_for_tools(&self, node: NodeId) -> String {
         let address = self.address(node);
         if has_specific_host(address) {
             return address.to_owned();

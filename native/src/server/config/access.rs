@@ -9,7 +9,7 @@ use clap::Args;
 use trilith_session::access::default_user_rules;
 use zeroize::Zeroizing;
 
-use super::archive::Switch;
+use super::archive::YesNo;
 
 /// Authentication and ACL settings.
 #[derive(Args, Clone, Debug)]
@@ -29,8 +29,8 @@ pub struct AccessSettings {
     #[arg(long, value_name = "FILE", env = "TRILITH_ACLFILE")]
     pub aclfile: Option<PathBuf>,
     /// Accept only local clients while the `default` user has no password.
-    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_PROTECTED_MODE")]
-    pub protected_mode: Switch,
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = YesNo::Yes, env = "TRILITH_PROTECTED_MODE")]
+    pub protected_mode: YesNo,
 }
 
 /// A password that is redacted in debug output. An empty one means no password.
@@ -44,7 +44,7 @@ impl Password {
     }
 
     /// The password in plain text.
-    pub fn reveal(&self) -> &str {
+    pub fn plaintext(&self) -> &str {
         &self.0
     }
 }
@@ -66,7 +66,7 @@ impl fmt::Debug for Password {
 impl AccessSettings {
     /// Whether a new node with these settings accepts any client without authentication.
     pub fn is_open_to_all(&self) -> bool {
-        self.protected_mode == Switch::No && self.password().is_none() && self.aclfile.is_none()
+        self.protected_mode == YesNo::No && self.password().is_none() && self.aclfile.is_none()
     }
 
     /// The password, unless it is absent or empty.

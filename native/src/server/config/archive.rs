@@ -15,8 +15,8 @@ use super::yes_no;
 pub struct ArchiveSettings {
     /// Write a Redis-compatible append-only file (AOF) in the data directory. Durability comes from the WAL and does
     /// not depend on this setting.
-    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_APPENDONLY")]
-    pub appendonly: Switch,
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = YesNo::Yes, env = "TRILITH_APPENDONLY")]
+    pub appendonly: YesNo,
     /// When to fsync the AOF. Replies never wait for it; see --appendfsync for the durability of writes.
     #[arg(
         long,
@@ -76,7 +76,7 @@ impl ArchiveFsync {
 
 /// A boolean setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Switch {
+pub enum YesNo {
     /// Enabled.
     #[value(aliases = ["true", "on", "1"], help = None)]
     Yes,
@@ -113,7 +113,7 @@ impl ArchiveSettings {
     /// Converts the settings to the engine's options.
     pub(in crate::server) fn options(&self) -> ArchiveOptions {
         ArchiveOptions {
-            aof: self.appendonly == Switch::Yes,
+            aof: self.appendonly == YesNo::Yes,
             fsync: match self.archive_fsync {
                 ArchiveFsync::Always => Fsync::Always,
                 ArchiveFsync::Everysec => Fsync::EverySecond,
@@ -138,7 +138,7 @@ impl ArchiveSettings {
         vec![
             ("appenddirname", "appendonlydir".to_owned()),
             ("appendfilename", "appendonly.aof".to_owned()),
-            ("appendonly", yes_no(self.appendonly == Switch::Yes)),
+            ("appendonly", yes_no(self.appendonly == YesNo::Yes)),
             ("archive-fsync", self.archive_fsync.name().to_owned()),
             ("archive-retain", retention),
             ("auto-aof-rewrite-min-size", min_size),

@@ -57,7 +57,7 @@ impl Config {
     }
 
     /// With a TLS port, `--port 0` disables plaintext connections as in Redis, rather than choosing a free port.
-    pub(crate) fn close_plain_port(&mut self) {
+    pub(crate) fn resolve_tls_only_port(&mut self) {
         if let (0, Some(tls_port)) = (self.port, self.tls.tls_port) {
             self.port = tls_port;
         }
@@ -128,7 +128,7 @@ mod tests {
     fn port_0_with_a_tls_port_disables_plaintext() {
         let mut config = config(&["--tls-port", "6390"]);
         assert_eq!(config.port, 0);
-        config.close_plain_port();
+        config.resolve_tls_only_port();
         assert_eq!(config.port, 6390);
     }
 

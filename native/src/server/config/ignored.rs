@@ -6,7 +6,7 @@ use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use trilith_frontend::live_settings::{IGNORED, IgnoredSetting};
 
-use super::archive::Switch;
+use super::archive::YesNo;
 
 /// The environment variable name and default value of each setting. Static because clap borrows them for `'static`.
 static ENV_AND_DEFAULT: LazyLock<Vec<[String; 2]>> = LazyLock::new(|| {
@@ -24,7 +24,7 @@ pub struct IgnoredSettings(pub(in crate::server) Vec<i64>);
 fn parser(setting: IgnoredSetting) -> ValueParser {
     match setting.is_bool() {
         true => {
-            (EnumValueParser::<Switch>::new().map(|switch| i64::from(switch == Switch::Yes))).into()
+            (EnumValueParser::<YesNo>::new().map(|switch| i64::from(switch == YesNo::Yes))).into()
         }
         false => ValueParser::new(move |text: &str| setting.parse(text)),
     }

@@ -10,7 +10,7 @@ use trilith_frontend::units::{
 };
 use trilith_session::pubsub::EventClasses;
 
-use super::archive::Switch;
+use super::archive::YesNo;
 
 /// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
@@ -120,8 +120,8 @@ pub struct MonitoringSettings {
     #[arg(long, value_name = "SIZE", default_value_t = 128, value_parser = parse_nonzero_size, env = "TRILITH_SLOWLOG_ENTRY_MAX_STRING_LEN")]
     pub slowlog_entry_max_string_len: u64,
     /// Record a latency histogram for each command, for INFO latencystats, LATENCY HISTOGRAM and the metrics.
-    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_LATENCY_TRACKING")]
-    pub latency_tracking: Switch,
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = YesNo::Yes, env = "TRILITH_LATENCY_TRACKING")]
+    pub latency_tracking: YesNo,
     /// Percentiles to show in INFO latencystats, separated by spaces.
     #[arg(long, value_name = "PERCENTILES", default_value = "50 99 99.9", value_parser = Percentiles::parse, env = "TRILITH_LATENCY_TRACKING_INFO_PERCENTILES")]
     pub latency_tracking_info_percentiles: Percentiles,

@@ -6,12 +6,12 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use trilith_cluster::ring::Mode;
 
-use super::archive::Switch;
+use super::archive::YesNo;
 
 /// Cluster settings. Without `--join`, a new node creates a cluster that other nodes can join.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster")]
-pub struct Membership {
+pub struct MembershipSettings {
     /// Comma-separated client addresses of nodes in the cluster to join. Without this flag, a new node creates its own
     /// cluster. A node that is already a member stays in its cluster, and uses these addresses to find members that
     /// have moved.
@@ -19,12 +19,12 @@ pub struct Membership {
     pub join: Option<String>,
     /// Bootstrap a new cluster once every node in --join is reachable and none belongs to a cluster. If one does, join
     /// that cluster. Set this on one node only.
-    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_FOUNDER")]
-    pub founder: Switch,
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = YesNo::No, env = "TRILITH_FOUNDER")]
+    pub founder: YesNo,
     /// Let a new node take the place of a dead member that had its address, as after the loss of a volume. The address
     /// must be given with --announce or --bind, and no member may have reached the old node for 10 seconds.
-    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_REPLACE")]
-    pub replace: Switch,
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = YesNo::No, env = "TRILITH_REPLACE")]
+    pub replace: YesNo,
     /// Mode of a new cluster; `cluster` if not set. An existing store keeps its mode, and a node that joins takes the
     /// cluster's. If this flag names the other one, the node does not start.
     #[arg(long, value_name = "MODE", value_parser = mode_parser(), env = "TRILITH_MODE")]
@@ -37,7 +37,7 @@ pub struct Membership {
         value_enum,
         env = "TRILITH_CLUSTER_ENABLED"
     )]
-    pub cluster_enabled: Option<Switch>,
+    pub cluster_enabled: Option<YesNo>,
     /// Replication factor for a new cluster: replicas per range (1 to 9).
     #[arg(long, default_value_t = 3, env = "TRILITH_N")]
     pub n: u8,
@@ -127,12 +127,12 @@ fn mode_help(mode: Mode) -> &'static str {
     }
 }
 
-impl Membership {
+impl MembershipSettings {
     /// Returns the mode of a cluster that this node bootstraps.
     pub fn bootstrap_mode(&self) -> Mode {
         self.mode.unwrap_or(match self.cluster_enabled {
-            Some(Switch::No) => Mode::Standalone,
-            Some(Switch::Yes) | None => Mode::Cluster,
+            Some(YesNo::No) => Mode::Standalone,
+            Some(YesNo::Yes) | None => Mode::Cluster,
         })
     }
 

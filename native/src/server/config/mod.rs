@@ -28,8 +28,8 @@ use limits::{LimitSettings, MonitoringSettings};
 use sentinel::SentinelSettings;
 
 pub use access::{AccessSettings, Password};
-pub use archive::{ArchiveSettings, Switch};
-pub use membership::Membership;
+pub use archive::{ArchiveSettings, YesNo};
+pub use membership::MembershipSettings;
 #[cfg(feature = "operate")]
 pub(crate) use membership::mode_parser;
 
@@ -170,7 +170,7 @@ pub struct Config {
     pub unixsocketperm: u32,
     /// Cluster membership and security.
     #[command(flatten)]
-    pub membership: Membership,
+    pub membership: MembershipSettings,
     /// Sentinel's protocol.
     #[command(flatten)]
     pub sentinel: SentinelSettings,
@@ -195,7 +195,7 @@ pub struct Config {
         env = "TRILITH_RECOVER_FROM_ARCHIVE",
         help_heading = "Archive (AOF and RDB)"
     )]
-    pub recover_from_archive: Option<RecoverWhen>,
+    pub recover_from_archive: Option<RecoveryTrigger>,
     /// Limits on clients and scripts.
     #[command(flatten)]
     pub limits: LimitSettings,
@@ -226,18 +226,18 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Slow log, latency monitor, ACL log and keyspace notifications.
     #[command(flatten)]
-    pub watch: MonitoringSettings,
+    pub monitoring: MonitoringSettings,
     /// Redis's settings that are accepted for compatibility.
     #[command(flatten)]
     pub ignored: IgnoredSettings,
     /// Warnings about the settings, to be logged once logging has started.
     #[arg(skip)]
-    pub notes: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// When a store is rebuilt from its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum RecoverWhen {
+pub enum RecoveryTrigger {
     /// Recover if the store fails to open or reports corruption (default if the flag has no value).
     Open,
     /// Also read all data at startup, and recover if any is corrupt.
@@ -344,7 +344,7 @@ impl Config {
     /// The immutable settings, as CONFIG GET reports them.
     pub fn settings(&self, mode: Mode) -> Vec<(&'static str, String)> {
         let is_cluster = mode == Mode::Cluster;
-        let replaces = self.membership.replace == Switch::Yes;
+        let replaces = self.membership.replace == YesNo::Yes;
         let mut settings = vec![
             ("appendfsync", self.appendfsync.name().to_owned()),
             ("bind", self.bind.to_string()),
@@ -425,8 +425,8 @@ mod tests {
         };
         assert_eq!(recover_when(&[]), None);
         let without_value = recover_when(&["--recover-from-archive"]);
-        assert_eq!(without_value, Some(RecoverWhen::Open));
+        assert_eq!(without_value, Some(RecoveryTrigger::Open));
         let with_value = recover_when(&["--recover-from-archive=verify", "--port", "1"]);
-        assert_eq!(with_value, Some(RecoverWhen::Verify));
+        assert_eq!(with_value, Some(RecoveryTrigger::Verify));
     }
 }

@@ -33,7 +33,7 @@ pub fn read(data_dir: &Path) -> Option<ClusterMap> {
 
 /// The saved cluster map of a running node.
 #[derive(Debug)]
-pub struct LastMap {
+pub struct MapFile {
     dir: Arc<DataDir>,
     saved_version: AtomicU64,
     write_lock: Mutex<()>,
@@ -41,7 +41,7 @@ pub struct LastMap {
     handle: Handle,
 }
 
-impl LastMap {
+impl MapFile {
     /// Opens the file and returns the saved map. A map that does not list `node` belongs to another store, and is ignored.
     /// Must be called within a tokio runtime.
     pub(crate) fn open(dir: Arc<DataDir>, node: NodeId) -> (Self, Option<ClusterMap>) {
@@ -141,13 +141,13 @@ mod tests {
     #[tokio::test]
     async fn an_older_map_never_replaces_a_newer_one() {
         let directory = tempfile::tempdir().unwrap();
-        let (file, loaded) = LastMap::open(open_dir(&directory), ME);
+        let (file, loaded) = MapFile::open(open_dir(&directory), ME);
         assert_eq!(loaded, None);
         for (written, expected) in [(map(2), map(2)), (map(1), map(2)), (map(3), map(3))] {
             file.write(&written).unwrap();
             assert_eq!(read(directory.path()), Some(expected));
         }
-        let (file, loaded) = LastMap::open(open_dir(&directory), ME);
+        let (file, loaded) = MapFile::open(open_dir(&directory), ME);
         assert_eq!(loaded, Some(map(3)));
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(3)));
@@ -157,7 +157,7 @@ mod tests {
     async fn a_map_of_another_store_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         write(directory.path(), &map(3)).unwrap();
-        let (file, loaded) = LastMap::open(open_dir(&directory), NodeId(8));
+        let (file, loaded) = MapFile::open(open_dir(&directory), NodeId(8));
         assert_eq!(loaded, None);
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(2)));

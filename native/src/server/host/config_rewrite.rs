@@ -55,7 +55,7 @@ fn current_password(
 ) -> io::Result<Option<Password>> {
     let runtime_password = shared.extension.rewrites.password.lock().clone();
     let is_revoked = |password: &Password| {
-        let digest = PasswordDigest::of(password.reveal().as_bytes());
+        let digest = PasswordDigest::of(password.plaintext().as_bytes());
         let user = shared.hub.access.user("default");
         user.is_some_and(|user| !user.has_password(&digest))
     };
@@ -92,7 +92,7 @@ fn password_entry(
     if !has_password(path)? {
         return Ok(None);
     }
-    let text = password.reveal();
+    let text = password.plaintext();
     if text.contains(char::is_control) || text.contains(char::REPLACEMENT_CHARACTER) {
         return Err(io::Error::other(
             "the new password has unprintable characters and cannot be saved; remove requirepass from the file",

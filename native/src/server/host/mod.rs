@@ -13,7 +13,7 @@ use bytes::Bytes;
 use trilith_cluster::ring::driver::View;
 use trilith_frontend::info::{ClusterInfo, InfoFields, Process};
 use trilith_frontend::{Backpressure, Host, Platform, lifecycle};
-use trilith_redis::command::{Command, Reply, Session, Task};
+use trilith_redis::command::{Command, Reply, SessionCommand, Task};
 use trilith_session::access::Users;
 use trilith_session::clients::Origin;
 
@@ -81,7 +81,7 @@ impl Host for Member {
 
     async fn execute_cluster(
         &self,
-        session: Session,
+        session: SessionCommand,
         args: &[Bytes],
         state: &mut ClusterSession,
     ) -> Reply {
@@ -90,7 +90,7 @@ impl Host for Member {
 
     async fn execute_sentinel(
         &self,
-        session: Session,
+        session: SessionCommand,
         args: &[Bytes],
         state: &ClusterSession,
         shared: &Shared,
@@ -190,8 +190,8 @@ impl Host for Member {
     fn cluster_info(&self) -> ClusterInfo {
         let stats = self.cluster_stats();
         ClusterInfo {
-            replication: stats.replication(),
-            cluster: stats.cluster(),
+            replication: stats.replication_fields(),
+            cluster: stats.cluster_fields(),
             metrics: stats.metrics(),
         }
     }
@@ -201,7 +201,7 @@ impl Host for Member {
     }
 
     fn on_foreign_protocol(shared: &Shared, origin: &Origin, protocol: ForeignProtocol) {
-        shared.extension.foreign.record(origin, protocol);
+        shared.extension.cross_protocol.record(origin, protocol);
     }
 }
 

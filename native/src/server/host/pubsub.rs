@@ -18,5 +18,5 @@ pub fn receive_from(bus: &Bus, hub: &Arc<Hub>) {
         );
         gap_hub.channels.report_gap(gap.channels());
     };
-    bus.on_published(on_message, on_gap);
+    bus.set_pubsub_handlers(on_message, on_gap);
 }

@@ -112,7 +112,7 @@ fn validate_upgrade(
         ));
     }
     let headers = request.headers();
-    check_origin(headers, shared.hub.access.is_open())
+    check_origin(headers, shared.hub.access.allows_anonymous())
         .map_err(|reason| (StatusCode::FORBIDDEN, reason))?;
     let rest = request.uri().path().strip_prefix(PATH);
     let proxy_target = match rest.and_then(|rest| rest.strip_prefix('/')) {

@@ -29,7 +29,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &ClusterStats) -> String
         /// Bytes sent to clients.
         counter network_out_bytes = counters.bytes_out.load(Relaxed),
         /// Clients waiting in a blocking command.
-        gauge blocked_clients = shared.hub.clients.blocked() as u64,
+        gauge blocked_clients = shared.hub.clients.blocked_count() as u64,
         /// Keys in all replicas on this node.
         gauge keys = stats.keys,
         /// Keys on this node that have a TTL.
@@ -51,7 +51,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &ClusterStats) -> String
         /// Memory in use by the storage engine for records and the block cache.
         gauge memory_bytes = stats.memory_bytes,
         /// Memory budget of the storage engine (maxmemory).
-        gauge memory_budget_bytes = shared.settings.memory(),
+        gauge memory_budget_bytes = shared.settings.memory_budget(),
     });
     if let Some(bytes) = resident_bytes() {
         all.extend(metrics! {

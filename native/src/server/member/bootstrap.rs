@@ -7,7 +7,7 @@ use trilith_cluster::ring::driver::StartMode;
 use trilith_cluster::ring::{Mode, NodeId};
 
 use crate::server::bus::{Bus, PORT_OFFSET, ProbeResult, bus_address};
-use crate::server::config::{Membership, Switch};
+use crate::server::config::{MembershipSettings, YesNo};
 use crate::server::failure::Failure;
 
 /// The number of attempts after which a joining node gives up on unresponsive seeds.
@@ -21,14 +21,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// cluster's mode.
 pub async fn choose_start(
     bus: &Bus,
-    membership: &Membership,
+    membership: &MembershipSettings,
     bootstrap: &StartMode,
 ) -> Result<(StartMode, Option<Mode>), Failure> {
     let seeds = membership.seeds();
     if seeds.is_empty() {
         return Ok((bootstrap.clone(), None));
     }
-    let may_bootstrap = membership.founder == Switch::Yes;
+    let may_bootstrap = membership.founder == YesNo::Yes;
     let mut attempts = 0;
     let mut last_logged: Option<Instant> = None;
     loop {
@@ -102,7 +102,7 @@ fn log_waiting(probes: &SeedProbes, may_bootstrap: bool) {
     }
 }
 
-fn join_failure(probes: &SeedProbes, membership: &Membership) -> Failure {
+fn join_failure(probes: &SeedProbes, membership: &MembershipSettings) -> Failure {
     let failure = probes.failures.first();
     let reason = failure.map_or("--join lists only this node", trilith::Error::detail);
     let seeds = membership.seeds();

@@ -12,17 +12,17 @@ pub struct ClusterStats {
     /// The version of the cluster map, or 0 before this node has joined.
     pub version: u64,
     semantics: u8,
-    members: u64,
+    member_count: u64,
     unreachable_members: u64,
     quorum: Quorum,
-    ranges_held: u64,
+    hosted_ranges: u64,
     ranges_led: u64,
     learner_ranges: u64,
     leaderless_ranges: u64,
     ranges_in_place: u64,
     ranges_moving: u64,
     snapshot_bytes: u64,
-    links: u64,
+    link_count: u64,
     sent_bytes: u64,
     received_bytes: u64,
     dropped_packets: u64,
@@ -41,36 +41,36 @@ impl ClusterStats {
         Self {
             version: map.map_or(0, |map| map.version),
             semantics: map.map_or(0, |map| map.semantics),
-            members: map.map_or(0, |map| map.members.len() as u64),
+            member_count: map.map_or(0, |map| map.members.len() as u64),
             unreachable_members: view.unreachable.len() as u64,
             quorum: map.map_or(Quorum::SINGLE, |map| map.quorum),
-            ranges_held: count(|_| true),
+            hosted_ranges: count(|_| true),
             ranges_led: count(|range| range.role == "master"),
             learner_ranges: count(|range| range.role == "learner"),
             leaderless_ranges: count(|range| range.leader.is_none()),
             ranges_in_place: view.progress.in_place as u64,
             ranges_moving: view.progress.moving as u64,
             snapshot_bytes: view.progress.sent_bytes,
-            links: links.iter().filter(is_connected).count() as u64,
+            link_count: links.iter().filter(is_connected).count() as u64,
             sent_bytes: sum(|link| link.sent_bytes),
             received_bytes: sum(|link| link.received_bytes),
             dropped_packets: sum(|link| link.dropped),
         }
     }
 
-    /// Returns the fields of INFO's `Replication` section that follow the role.
-    pub fn replication(&self) -> Vec<(&'static str, String)> {
+    /// Returns the fields of INFO's `PsyncState` section that follow the role.
+    pub fn replication_fields(&self) -> Vec<(&'static str, String)> {
         let quorum = self.quorum;
         let lines: [(_, u64); _] = [
-            ("quorum_n", quorum.replicas().into()),
-            ("quorum_w", quorum.acknowledge().into()),
-            ("quorum_r", quorum.read().into()),
-            ("quorum_elect", quorum.elect().into()),
-            ("quorum_commit", quorum.commit().into()),
-            ("quorum_confirm", quorum.confirm().into()),
+            ("quorum_n", quorum.replica_count().into()),
+            ("quorum_w", quorum.write_quorum().into()),
+            ("quorum_r", quorum.read_quorum().into()),
+            ("quorum_elect", quorum.election_quorum().into()),
+            ("quorum_commit", quorum.commit_quorum().into()),
+            ("quorum_confirm", quorum.confirm_quorum().into()),
             ("reads_are_strong", quorum.reads_are_strong().into()),
             ("writes_survive", quorum.writes_survive().into()),
-            ("ranges_held", self.ranges_held),
+            ("ranges_held", self.hosted_ranges),
             ("ranges_mastered", self.ranges_led),
             ("ranges_learning", self.learner_ranges),
             ("ranges_without_master", self.leaderless_ranges),
@@ -79,16 +79,16 @@ impl ClusterStats {
     }
 
     /// Returns the fields of INFO's `Cluster` section, except the first.
-    pub fn cluster(&self) -> Vec<(&'static str, String)> {
+    pub fn cluster_fields(&self) -> Vec<(&'static str, String)> {
         let lines = [
             ("map_version", self.version),
             ("semantics", self.semantics.into()),
-            ("members", self.members),
+            ("members", self.member_count),
             ("members_silent", self.unreachable_members),
             ("ranges_in_place", self.ranges_in_place),
             ("ranges_moving", self.ranges_moving),
             ("snapshot_sent_bytes", self.snapshot_bytes),
-            ("links", self.links),
+            ("links", self.link_count),
         ];
         lines.map(|(name, value)| (name, value.to_string())).into()
     }
@@ -98,11 +98,11 @@ impl ClusterStats {
             /// Version of the cluster map on this node, or 0 before it has joined.
             gauge map_version = self.version,
             /// Nodes in the cluster map.
-            gauge members = self.members,
+            gauge members = self.member_count,
             /// Members that this node has not heard from recently.
             gauge members_silent = self.unreachable_members,
             /// Data ranges with a replica on this node.
-            gauge ranges_held = self.ranges_held,
+            gauge hosted_ranges = self.hosted_ranges,
             /// Data ranges that this node leads.
             gauge ranges_mastered = self.ranges_led,
             /// Data ranges whose replica on this node is a learner and does not vote yet.
@@ -114,7 +114,7 @@ impl ClusterStats {
             /// Ranges led by this node with a new replica catching up, including the meta range.
             gauge ranges_moving = self.ranges_moving,
             /// Established outgoing cluster bus connections.
-            gauge links = self.links,
+            gauge links = self.link_count,
             /// Bytes of range snapshots and log entries sent to new replicas.
             counter snapshot_sent_bytes = self.snapshot_bytes,
             /// Bytes sent on the cluster bus.

@@ -1,6 +1,6 @@
 //! Formats a [`Diagnosis`] for `/readyz`, the status and the log.
 
-use trilith_cluster::ring::driver::{Cause, Diagnosis, Majority, Predecessor};
+use trilith_cluster::ring::driver::{Cause, Diagnosis, NodeCounts, Predecessor};
 use trilith_cluster::ring::health::Condition;
 use trilith_frontend::stats::StorageFailure;
 
@@ -25,7 +25,7 @@ pub fn describe(Diagnosis { condition, cause }: &Diagnosis) -> String {
             format!("read-only: {}", StorageFailure::new(error, *condition == Condition::Failed))
         }
         (_, Cause::Predecessor(predecessor)) => describe_replacement(*predecessor),
-        (_, Cause::Minority(Majority { reachable, total, are_voters })) => {
+        (_, Cause::Minority(NodeCounts { reachable, total, are_voters })) => {
             let kind = if *are_voters { "voters" } else { "members" };
             format!("no majority: {reachable} of {total} {kind} are reachable")
         }

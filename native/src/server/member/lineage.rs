@@ -1,5 +1,5 @@
-//! Persists the lineage of a node's data directory and its sightings of other members, and makes them available to the
-//! cluster bus (ring rule 18).
+//! Persists the *lineage* of a node's data directory (its history of starts) and its *sightings* (the start and WAL position
+//! that each other member last reported). The cluster bus uses them to detect copied directories (ring rule 18).
 
 use std::fmt;
 use std::path::Path;
@@ -17,7 +17,7 @@ use trilith_store::sorted::SortedMap;
 
 use crate::embedded::files::{DataDir, failure};
 use crate::embedded::single_node::Node;
-use crate::server::bus::Gatekeeper;
+use crate::server::bus::PeerVerifier;
 use crate::server::data_dir::node_files;
 use crate::server::failure::Failure;
 use crate::{FileStorage, NativeRuntime};
@@ -25,8 +25,8 @@ use crate::{FileStorage, NativeRuntime};
 const LINEAGE_FILE: &str = "lineage";
 const SIGHTINGS_FILE: &str = "sightings";
 
-/// The interval between saves of the sightings, which change constantly. They are not synced: a stale sighting only makes
-/// detection less sensitive.
+/// The interval between saves of the other members' last reported positions, which change constantly. They are not synced:
+/// stale positions only make the detection of rollbacks less sensitive.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub type Sightings = SortedMap<NodeId, LastSeenRun>;
@@ -38,12 +38,12 @@ struct NodeTagged<T> {
     contents: T,
 }
 
-/// The lineage and sightings files of a running node.
+/// The files with a running node's history of starts, and with the last reported positions of the other members.
 pub struct LineageFiles {
     dir: Arc<DataDir>,
     node: NodeId,
     pub lineage: Lineage,
-    /// The last saved sightings. Locked while their file is written.
+    /// The other members' positions as last saved. Locked while their file is written.
     saved: Mutex<Sightings>,
 }
 
@@ -82,7 +82,7 @@ impl LineageFiles {
         self.saved.lock().clone()
     }
 
-    /// Writes the sightings if they have changed. May wait for the disk.
+    /// Writes the other members' last reported positions if they have changed. May wait for the disk.
     fn save(&self, sightings: Sightings) -> std::io::Result<()> {
         let (node, mut saved) = (self.node, self.saved.lock());
         if *saved != sightings {
@@ -94,16 +94,16 @@ impl LineageFiles {
         Ok(())
     }
 
-    /// Saves the node's current sightings.
+    /// Saves the positions that the other members have last reported to `driver`.
     pub async fn update(self: &Arc<Self>, driver: &Node) {
-        let (this, sightings) = (Arc::clone(self), driver.sightings());
+        let (this, sightings) = (Arc::clone(self), driver.last_seen_runs());
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || this.save(sightings)).await {
-            // The store reports the state of the disk.
+            // Log only at debug level, because the store already reports disk failures.
             tracing::debug!(%error, "cannot save the sightings of other members");
         }
     }
 
-    /// Keeps the sightings up to date until the node stops.
+    /// Calls [`Self::update`] periodically until the node stops.
     pub async fn save_periodically(self: Arc<Self>, driver: Node) {
         while driver.is_running() {
             self.update(&driver).await;
@@ -120,14 +120,14 @@ fn read<T: Default + DeserializeOwned>(data: &Path, node: NodeId, name: &str, la
 }
 
 /// The cluster bus's handle to the driver, which starts after the bus. Decides which peers are admitted.
-pub struct DriverGatekeeper {
+pub struct DriverPeerVerifier {
     pub driver: OnceLock<Node>,
     pub lineage: Lineage,
-    /// Whether the store already belongs to a cluster. A new store has no sightings, and admits any peer.
+    /// Whether the store already belongs to a cluster. A new store has no record of other members, and admits any peer.
     pub is_member: bool,
 }
 
-impl Gatekeeper for DriverGatekeeper {
+impl PeerVerifier for DriverPeerVerifier {
     fn claim(&self) -> Claim {
         let unflagged = || Claim {
             lineage: self.lineage.clone(),
@@ -151,14 +151,14 @@ impl Gatekeeper for DriverGatekeeper {
     }
 }
 
-impl fmt::Debug for DriverGatekeeper {
+impl fmt::Debug for DriverPeerVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Gate({:?})", self.lineage.current())
     }
 }
 
 /// Returns the error that explains why the other members expelled a node.
-pub fn expulsion(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
+pub fn expulsion_error(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
     let data = dir.path().display();
     let empty_dir_advice = "start this node with an empty data directory";
     let clone_advice = "to clone a cluster, use `trilith backup` and `trilith restore`";

@@ -25,19 +25,19 @@ use trilith_cluster::ring::driver::{
 };
 use trilith_frontend::eviction;
 
-use super::config::{Config, Switch};
+use super::config::{Config, YesNo};
 use super::data_dir::disk_space::FreeSpaceMonitor;
 use super::data_dir::recovery::{self, NodeStore};
 use super::data_dir::store::store_options;
 use crate::embedded::files::DataDir;
 use crate::embedded::single_node::Node;
 use crate::server::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, strip_wildcard_host};
-use crate::server::data_dir::saved_map::LastMap;
+use crate::server::data_dir::saved_map::MapFile;
 use crate::server::failure::Failure;
 use crate::server::process::task::spawn;
 use crate::{FileStorage, NativeRuntime};
 use backups::Backups;
-use lineage::{DriverGatekeeper, LineageFiles};
+use lineage::{DriverPeerVerifier, LineageFiles};
 
 pub use cluster_stats::ClusterStats;
 
@@ -52,9 +52,9 @@ pub struct Member {
     pub(super) dir: Arc<DataDir>,
     recovery_report: Option<Arc<str>>,
     pub(super) backups: Backups,
-    last_map: Arc<LastMap>,
+    map_file: Arc<MapFile>,
     lineage: Arc<LineageFiles>,
-    remembers_map: bool,
+    has_latest_map: bool,
     free_space: Arc<FreeSpaceMonitor>,
     pub(super) tokio: Handle,
 }
@@ -110,7 +110,7 @@ impl Member {
             wal_retention: config.wal_retention,
             health: HealthOptions {
                 stall_timeout: config.stall_timeout,
-                replaces_predecessor: membership.replace == Switch::Yes,
+                replaces_predecessor: membership.replace == YesNo::Yes,
                 ..HealthOptions::default()
             },
             ..DriverOptions::new(address, StartMode::Bootstrap { quorum })
@@ -144,7 +144,7 @@ impl Member {
         spawn(Arc::clone(&this.free_space).run(Arc::clone(&this.dir), unflushed_bytes));
         spawn(Arc::clone(&this.lineage).save_periodically(this.driver.clone()));
         let driver = this.driver.clone();
-        spawn(Arc::clone(&this.last_map).keep_updated(move || driver.view()));
+        spawn(Arc::clone(&this.map_file).keep_updated(move || driver.view()));
         Ok(this)
     }
 
@@ -158,8 +158,8 @@ impl Member {
     ) -> Result<Self, Failure> {
         let (store, dir) = (opened.store, opened.dir);
         let address = options.address.clone();
-        let (last_map, saved_map) = LastMap::open(Arc::clone(&dir), store.id());
-        let last_map = Arc::new(last_map);
+        let (map_file, saved_map) = MapFile::open(Arc::clone(&dir), store.id());
+        let map_file = Arc::new(map_file);
         let store_mode = store.mode().or(saved_map.as_ref().map(|map| map.mode));
         let choose_mode =
             |joined| mode::choose(&config.membership, &config.data, store_mode, joined);
@@ -173,17 +173,17 @@ impl Member {
                 return Err(failure);
             }
         };
-        let gatekeeper = Arc::new(DriverGatekeeper {
+        let gatekeeper = Arc::new(DriverPeerVerifier {
             driver: OnceLock::new(),
             lineage: lineage.lineage.clone(),
             is_member: store.is_member(),
         });
-        let bus = open_bus(config, port, bus, &store, &address, &last_map, &gatekeeper)?;
+        let bus = open_bus(config, port, bus, &store, &address, &map_file, &gatekeeper)?;
         if let Some(map) = &saved_map {
             bus.on_map_change(map);
         }
         // The cluster map in the store may be older than the last one that this node received.
-        let remembers_map = saved_map.is_some() || !store.is_member();
+        let has_latest_map = saved_map.is_some() || !store.is_member();
         // Start the bus first, to respond to nodes that search for a cluster or its members while this node is still
         // joining.
         bus.start({
@@ -209,7 +209,7 @@ impl Member {
             mode,
             health: HealthOptions {
                 lineage: lineage.lineage.clone(),
-                sightings: lineage.sightings(),
+                last_seen_runs: lineage.sightings(),
                 ..options.health.clone()
             },
             ..options.clone()
@@ -229,16 +229,16 @@ impl Member {
             dir,
             recovery_report: opened.recovery_report.map(Into::into),
             backups: Backups::default(),
-            last_map,
+            map_file,
             lineage,
-            remembers_map,
+            has_latest_map,
             free_space: Arc::default(),
             tokio: Handle::current(),
         })
     }
 
     /// The recovery report, if the store was recovered from its archive at startup.
-    pub fn recovered(&self) -> Option<&str> {
+    pub fn recovery_report(&self) -> Option<&str> {
         self.recovery_report.as_deref()
     }
 
@@ -249,14 +249,14 @@ impl Member {
 
     /// Whether the current cluster map is the newest this node has ever seen, so that it can be used without
     /// confirmation from other nodes.
-    pub fn remembers_map(&self) -> bool {
-        self.remembers_map
+    pub fn has_latest_map(&self) -> bool {
+        self.has_latest_map
     }
 
-    /// The reason why the other members have expelled this node, if they have.
-    pub fn expulsion(&self) -> Option<Failure> {
-        let verdict = self.driver.expulsion()?;
-        Some(lineage::expulsion(verdict, self.id(), &self.dir))
+    /// The reason why the other members have rejected this node's data directory, if they have. The node must then exit.
+    pub fn expulsion_error(&self) -> Option<Failure> {
+        let verdict = self.driver.fatal_verdict()?;
+        Some(lineage::expulsion_error(verdict, self.id(), &self.dir))
     }
 
     /// Syncs and closes the store, then closes the cluster bus.
@@ -272,7 +272,7 @@ impl Member {
             biased;
             closed = closing => closed,
             error = self.await_stall() => {
-                // Dropping the store would wait for its threads.
+                // Leak the store: dropping it would wait for its threads, which hang on the stalled disk.
                 std::mem::forget(self.clone());
                 Err(error)
             }
@@ -286,7 +286,7 @@ impl Member {
             tokio::time::sleep(STALL_CHECK_INTERVAL).await;
             // A closed driver no longer runs its own health checks.
             self.driver.check_health();
-            if let Some(error) = self.driver.stall() {
+            if let Some(error) = self.driver.stall_error() {
                 return error;
             }
         }
@@ -322,8 +322,8 @@ fn open_bus(
     listener: Option<TcpListener>,
     store: &OpenedStore<FileStorage, NativeRuntime>,
     address: &str,
-    last_map: &Arc<LastMap>,
-    gatekeeper: &Arc<DriverGatekeeper>,
+    last_map: &Arc<MapFile>,
+    gatekeeper: &Arc<DriverPeerVerifier>,
 ) -> Result<Bus, Failure> {
     let listen = bus_address(config, port)?;
     let secret = config.membership.secret_file.as_deref();
@@ -331,9 +331,9 @@ fn open_bus(
     let read_tls = |[certificate, key, ca]: [&Path; 3]| Tls::read(certificate, key, ca);
     let bus = BusConfig {
         announce: Some(address.into()),
-        member_of: store.mode().filter(|_| store.is_member()),
-        last_map: Some(Arc::clone(last_map)),
-        gatekeeper: Some(Arc::clone(gatekeeper) as _),
+        cluster_mode: store.mode().filter(|_| store.is_member()),
+        map_file: Some(Arc::clone(last_map)),
+        peer_verifier: Some(Arc::clone(gatekeeper) as _),
         secret: secret.map(Secret::read).transpose()?,
         tls: tls.map(read_tls).transpose()?,
         ..BusConfig::new(store.id(), listen)

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use trilith_cluster::ring::Mode;
 
-use crate::server::config::Membership;
+use crate::server::config::MembershipSettings;
 use crate::server::failure::Failure;
 
 /// Returns a one-line description of the mode and its effect on clients.
@@ -42,7 +42,7 @@ pub(crate) fn warn_on_crossslot() {
 /// Returns a node's mode: that of the store in `data`, else that of the cluster it joins, else the configured one. Fails if
 /// the store's mode, the cluster's mode and `--mode` disagree.
 pub(crate) fn choose(
-    membership: &Membership,
+    membership: &MembershipSettings,
     data: &Path,
     store_mode: Option<Mode>,
     cluster_mode: Option<Mode>,
@@ -85,27 +85,33 @@ mod tests {
     use crate::server::tests::config;
     use Mode::{Cluster, Standalone};
 
-    fn chosen(options: &[&str], stored: Option<Mode>, joined: Option<Mode>) -> Option<Mode> {
+    fn chosen_mode(options: &[&str], stored: Option<Mode>, joined: Option<Mode>) -> Option<Mode> {
         choose(&config(options).membership, Path::new("d"), stored, joined).ok()
     }
 
     #[test]
     fn only_a_new_cluster_takes_its_mode_from_the_options() {
         let disabled = ["--cluster-enabled", "no"];
-        assert_eq!(chosen(&[], None, None), Some(Cluster));
+        assert_eq!(chosen_mode(&[], None, None), Some(Cluster));
         let standalone = ["--mode", "standalone"];
-        assert_eq!(chosen(&standalone, None, None), Some(Standalone));
-        assert_eq!(chosen(&disabled, None, None), Some(Standalone));
-        assert_eq!(chosen(&disabled, Some(Cluster), None), Some(Cluster));
-        assert_eq!(chosen(&disabled, None, Some(Cluster)), Some(Cluster));
-        assert_eq!(chosen(&[], Some(Standalone), None), Some(Standalone));
-        assert_eq!(chosen(&[], None, Some(Standalone)), Some(Standalone));
+        assert_eq!(chosen_mode(&standalone, None, None), Some(Standalone));
+        assert_eq!(chosen_mode(&disabled, None, None), Some(Standalone));
+        assert_eq!(chosen_mode(&disabled, Some(Cluster), None), Some(Cluster));
+        assert_eq!(chosen_mode(&disabled, None, Some(Cluster)), Some(Cluster));
+        assert_eq!(chosen_mode(&[], Some(Standalone), None), Some(Standalone));
+        assert_eq!(chosen_mode(&[], None, Some(Standalone)), Some(Standalone));
     }
 
     #[test]
     fn contradictions_are_rejected() {
-        assert_eq!(chosen(&["--mode", "cluster"], Some(Standalone), None), None);
-        assert_eq!(chosen(&["--mode", "standalone"], None, Some(Cluster)), None);
-        assert_eq!(chosen(&[], Some(Standalone), Some(Cluster)), None);
+        assert_eq!(
+            chosen_mode(&["--mode", "cluster"], Some(Standalone), None),
+            None
+        );
+        assert_eq!(
+            chosen_mode(&["--mode", "standalone"], None, Some(Cluster)),
+            None
+        );
+        assert_eq!(chosen_mode(&[], Some(Standalone), Some(Cluster)), None);
     }
 }

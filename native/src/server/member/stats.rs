@@ -18,8 +18,8 @@ impl Member {
     pub(in crate::server) async fn add_stats(&self, stats: &mut Stats) {
         stats.warning = self.warning();
         stats.disk_full |= stats.warning.is_some();
-        // A stalled disk would delay the metrics that report the stall, and block one thread per request.
-        if self.stall().is_none() {
+        // Skip a stalled disk, which would delay the metrics that report the stall, and block one thread per request.
+        if self.stall_error().is_none() {
             self.add_disk_usage(stats).await;
         }
         stats.metrics.extend(self.replication_metrics());
@@ -43,7 +43,7 @@ impl Member {
             /// 1 if `/readyz` returns 200.
             gauge ready = flag(Condition::Ready),
             /// 1 if a disk operation has exceeded `stall-timeout`.
-            gauge disk_stalled = self.stall().is_some().into(),
+            gauge disk_stalled = self.stall_error().is_some().into(),
             /// 1 if this node's clock is too far from those of the other members for it to lead ranges.
             gauge clock_skewed = flag(Condition::ClockSkewed),
             /// 1 if this node does not reach a leader that other members reach.
@@ -51,7 +51,7 @@ impl Member {
             /// 1 if this node is being drained, or has been.
             gauge drained = flag(Condition::Drained),
             /// 1 if the member that had this node's address before still has votes.
-            gauge replacing = flag(Condition::Replacing),
+            gauge replacing_seq = flag(Condition::Replacing),
             /// 1 if this process was started on an older copy of the node's data directory.
             gauge rolled_back = self.is_rolled_back().into(),
             /// Members that have failed repeatedly, and do not get their ranges back yet.
@@ -91,7 +91,7 @@ impl Member {
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
             counter replaced_copies = stats.replaced_replicas,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
-            counter undecided_ranges = stats.undecided_ranges,
+            counter inconclusive_scrubs = stats.inconclusive_scrubs,
             /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.
             counter lost_writes = stats.lost_writes,
         })

@@ -7,16 +7,16 @@ use std::time::Instant;
 use parking_lot::Mutex;
 
 use crate::resp::ForeignProtocol;
-use crate::server::process::log_limit::LogLimit;
+use crate::server::process::log_limit::LogThrottle;
 
 /// A counter of HTTP and TLS connections to a plaintext Redis port, with a rate-limited warning.
 #[derive(Debug, Default)]
-pub struct ForeignConnections {
+pub struct CrossProtocolCounter {
     count: AtomicU64,
-    log_limit: Mutex<LogLimit>,
+    log_limit: Mutex<LogThrottle>,
 }
 
-impl ForeignConnections {
+impl CrossProtocolCounter {
     /// Counts a connection, and logs it subject to the rate limit.
     pub fn record(&self, from: &dyn fmt::Display, protocol: ForeignProtocol) {
         let count = self.count.fetch_add(1, Relaxed) + 1;

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use crate::server::failure::Failure;
-use crate::server::net::credentials::{FileContent, PemLoader, Reloadable, warn_if_open_to_others};
+use crate::server::net::credentials::{FileContent, PemLoader, Reloadable, warn_if_too_permissive};
 use crate::server::net::stream::Stream;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -147,7 +147,7 @@ impl ClientTls {
         let (client_auth, protocols) = (settings.tls_auth_clients, settings.tls_protocols);
         let build = move |files: &[FileContent]| build_acceptor(files, client_auth, protocols);
         let reloadable = Reloadable::read("client TLS", files, build)?;
-        warn_if_open_to_others(key);
+        warn_if_too_permissive(key);
         Ok(Some(Self(reloadable)))
     }
 

@@ -10,12 +10,12 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Exponential backoff for one kind of log message.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LogLimit {
+pub(crate) struct LogThrottle {
     last_logged: Option<Instant>,
     interval: Duration,
 }
 
-impl LogLimit {
+impl LogThrottle {
     /// Returns whether the message may be logged at `now`, and if so, records that it was.
     pub(crate) fn is_due(&mut self, now: Instant) -> bool {
         let elapsed = self.last_logged.map(|last| now.duration_since(last));
@@ -38,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_recurring_message_backs_off_exponentially() {
-        let mut limit = LogLimit::default();
+        let mut limit = LogThrottle::default();
         let start = Instant::now();
         let hour = (0..36_000).map(|tenth| start + Duration::from_millis(100 * tenth));
         let logged = hour.filter(|now| limit.is_due(*now)).count();

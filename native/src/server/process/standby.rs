@@ -16,7 +16,7 @@ use trilith::storage::Operation;
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of checks without progress after which the workers count as hung. Unlike a timeout, a count tolerates
 /// suspension of the process.
-const MAX_CHECKS: u32 = 4;
+const MAX_HUNG_CHECKS: u32 = 4;
 
 /// A runtime's blocked standby worker. Dropping this value releases the worker.
 pub struct Standby {
@@ -54,7 +54,7 @@ impl Standby {
         Ok((runtime, this))
     }
 
-    /// Starts the watchdog, which releases the standby worker if no task runs for `MAX_CHECKS` checks during one disk
+    /// Starts the watchdog, which releases the standby worker if no task runs for `MAX_HUNG_CHECKS` checks during one disk
     /// operation.
     pub fn start_watchdog(
         mut self,
@@ -72,7 +72,7 @@ impl Standby {
                     (probe, checks) = (Some(self.runtime.spawn(async {})), 0);
                 } else {
                     checks += 1;
-                    if checks == MAX_CHECKS {
+                    if checks == MAX_HUNG_CHECKS {
                         self.release();
                     }
                 }
@@ -112,7 +112,11 @@ mod tests {
         runtime.spawn(async move { (first.send("hangs"), hanging.recv()) });
         assert_eq!(event.recv(), Ok("hangs"));
         runtime.spawn(async move { events.send("runs") });
-        assert!(event.recv_timeout(CHECK_INTERVAL * 2 * MAX_CHECKS).is_err());
+        assert!(
+            event
+                .recv_timeout(CHECK_INTERVAL * 2 * MAX_HUNG_CHECKS)
+                .is_err()
+        );
         is_writing.store(true, SeqCst);
         assert_eq!(event.recv_timeout(Duration::from_secs(30)), Ok("runs"));
     }

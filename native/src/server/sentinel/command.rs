@@ -8,7 +8,7 @@ use trilith_cluster::ring::driver::View;
 use trilith_cluster::ring::health::Condition;
 use trilith_frontend::info;
 use trilith_frontend::leaderless::leader;
-use trilith_redis::command::{Reply, Session, subcommand};
+use trilith_redis::command::{Reply, SessionCommand, subcommand};
 
 use super::failover;
 use crate::server::Member;
@@ -33,7 +33,7 @@ struct ReplyBuilder<'a> {
 
 /// Executes SENTINEL, ROLE or INFO for a client of the Sentinel port.
 pub async fn execute(
-    session: Session,
+    session: SessionCommand,
     args: &[Bytes],
     rewriter: &HostRewriter,
     shared: &Shared,
@@ -41,11 +41,11 @@ pub async fn execute(
 ) -> Reply {
     let name = &*shared.extension.config.sentinel.sentinel_name;
     let action = match session {
-        Session::Role => {
+        SessionCommand::Role => {
             let names = Reply::Array(vec![Reply::text(name.to_owned())]);
             return Reply::Array(vec![Reply::fixed("sentinel"), names]);
         }
-        Session::Info => "info",
+        SessionCommand::Info => "info",
         _ => match subcommand(args) {
             Ok(row) if row.name == "help" => return row.help(),
             Ok(row) if args.get(2).is_none_or(|requested| requested == name) => row.name,
@@ -175,7 +175,7 @@ impl ReplyBuilder<'_> {
             .inspect(0, |replica| replica.configuration().voters.clone());
         let (voters, needed) = configuration.map_or((Vec::new(), 1), |voters| {
             let nodes = Vec::from_iter(voters.members.iter().map(|voter| voter.node));
-            (nodes, usize::from(voters.quorum.elect()))
+            (nodes, usize::from(voters.quorum.election_quorum()))
         });
         let usable = Vec::from_iter(voters.iter().copied().filter(|&node| self.can_vote(node)));
         let (count, total) = (usable.len(), voters.len());

@@ -78,7 +78,7 @@ impl EventPublisher<'_> {
         });
         let due = Instant::now() + SWITCH_DELAY;
         let Some(last) = last else {
-            // Clients that subscribe from now on have never seen this Sentinel without a leader.
+            // This is the first leader since startup. Only current subscribers saw its absence, and need an event.
             if leader.is_some() && self.shared.hub.has_sentinel_subscribers() {
                 *switch = Some(PendingSwitch { from: None, due });
             }
@@ -96,8 +96,8 @@ impl EventPublisher<'_> {
         }
     }
 
-    /// Publishes a pending switch once it is due. A stopping node (`is_last`) skips the delay, but has already lingered
-    /// since the election.
+    /// Publishes a pending switch once it is due. A stopping node (`is_last`) skips the delay, because it has already waited
+    /// after the election while stepping down.
     fn publish_due_switch(&self, switch: &mut Option<PendingSwitch>, is_last: bool) {
         if let Some(leader) = leader(self.view)
             && let Some(PendingSwitch { from, .. }) =

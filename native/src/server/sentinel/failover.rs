@@ -56,7 +56,7 @@ pub(super) async fn run(member: &Member) -> Reply {
         "preferred leader changed by SENTINEL FAILOVER"
     );
     let started = Instant::now();
-    // On its own, a leader hands over only to a node that has its whole log, which may be rare under load.
+    // Request the handover explicitly. Otherwise a leader waits until the node has its whole log, which is rare under load.
     while !has_taken_over(member, successor, former_version) {
         if started.elapsed() > TIMEOUT {
             return TAKEOVER_TIMED_OUT;
@@ -93,7 +93,7 @@ async fn set_preferred_leader(member: &Member, node: NodeId) -> trilith::Result<
 
 /// The nodes that are reachable and can lead.
 async fn candidates(member: &Member) -> Vec<NodeId> {
-    let mut skewed = query_nodes(member, Request::Skewed).await;
+    let mut skewed = query_nodes(member, Request::SkewedFollowers).await;
     skewed.extend(skewed_followers(member));
     let mut candidates = query_nodes(member, Request::Candidate).await;
     candidates.push(member.id());
@@ -130,7 +130,7 @@ fn choose_successor(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Re
     let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
         return Err(NO_LEADER);
     };
-    if map.moving.paused {
+    if map.rebalancing.paused {
         return Err(PAUSED);
     }
     let voters = voters(member);
@@ -147,11 +147,11 @@ pub(super) fn hand_over(member: &Member) {
     let view = member.view();
     let map = view.map.as_ref();
     let is_current = map.is_some_and(|map| map.holders(0).first() == preferred.as_ref());
-    // Writes wait during a handover, so none is offered to a node that has failed since it was chosen.
-    // The operator's choice overrides a probation.
+    // A handover delays writes, so none is started for a node that has failed since it was chosen. Probation after earlier
+    // failures does not prevent one, because the operator has chosen this node.
     let is_on_probation =
         |node| view.on_probation.contains(&node) && !view.unreachable.contains(&node);
-    let can_take_over = member.inspect(0, Replica::has_better_leader) == Some(true)
+    let can_take_over = member.inspect(0, Replica::should_hand_over) == Some(true)
         || preferred.is_some_and(is_on_probation);
     if is_current && can_take_over {
         member.hand_over(0, preferred);

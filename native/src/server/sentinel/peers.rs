@@ -34,10 +34,10 @@ pub enum Request {
     Port(String),
     /// Requests that the leader hand over to the preferred leader.
     HandOver,
-    /// Requests a node's ID, or null if the node is not fit to lead.
+    /// Requests a node's ID, or null if the node is not eligible to lead.
     Candidate,
     /// Requests from the leader the IDs of the followers whose clocks are skewed.
-    Skewed,
+    SkewedFollowers,
 }
 
 impl Request {
@@ -62,7 +62,7 @@ impl Request {
             }
             Self::Candidate if !member.check_health().condition.is_fit() => Reply::Null,
             Self::Candidate => failover::encode_nodes(&[member.id()]),
-            Self::Skewed => failover::encode_nodes(&failover::skewed_followers(member)),
+            Self::SkewedFollowers => failover::encode_nodes(&failover::skewed_followers(member)),
         }
     }
 }

@@ -6,14 +6,14 @@ use crate::server::config::Config;
 use crate::server::net::tls::ClientCertificates;
 
 /// Example commands for connecting to a node, printed at startup.
-pub struct Hint {
+pub struct ConnectHint {
     /// A `redis-cli` command that writes a key.
     pub redis_cli: String,
     /// The `trilith cluster status` command for this node.
     pub status: String,
 }
 
-impl Hint {
+impl ConnectHint {
     /// Builds the commands for a local client of the node listening on `address`.
     pub fn new(config: &Config, address: SocketAddr) -> Self {
         let mut target = format!("-p {}", address.port());
@@ -52,10 +52,10 @@ mod tests {
     use super::*;
     use crate::server::tests::config;
 
-    fn hint(options: &[&str]) -> Hint {
+    fn hint(options: &[&str]) -> ConnectHint {
         let mut config = config(options);
         config.port = 6379;
-        Hint::new(&config, SocketAddr::from(([127, 0, 0, 1], 6379)))
+        ConnectHint::new(&config, SocketAddr::from(([127, 0, 0, 1], 6379)))
     }
 
     #[test]
@@ -74,7 +74,7 @@ mod tests {
     #[test]
     fn hint_includes_the_host_and_a_password_prompt() {
         let address = SocketAddr::from(([127, 0, 0, 2], 6379));
-        let hint = Hint::new(&config(&["--requirepass", "pw"]), address);
+        let hint = ConnectHint::new(&config(&["--requirepass", "pw"]), address);
         assert_eq!(
             hint.redis_cli,
             "redis-cli -h 127.0.0.2 -p 6379 --askpass set greeting hello"

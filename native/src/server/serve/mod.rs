@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::member::mode;
 use super::process::standby::Standby;
-use super::{Config, Failure, Hint, LogFormat, Member, Server, format_size, signalled};
+use super::{Config, ConnectHint, Failure, LogFormat, Member, Server, format_size, signalled};
 use crate::output::try_println;
 
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,14 +30,14 @@ pub fn serve(config: Config) -> Result<(), Failure> {
     let stop = signalled();
     match config.log_format {
         LogFormat::Text => {
-            if let Some(report) = member.recovered() {
+            if let Some(report) = member.recovery_report() {
                 let _ = try_println!("{}", report.trim_end());
             }
             // Ignore a failed write: the node does not depend on its standard output.
             let _ = print_banner(&config, server.port(), &member);
         }
         LogFormat::Json => {
-            if let Some(report) = member.recovered() {
+            if let Some(report) = member.recovery_report() {
                 tracing::warn!("{}", report.trim());
             }
             let address = SocketAddr::new(config.bind, server.port());
@@ -74,7 +74,7 @@ fn print_banner(config: &Config, port: u16, member: &Member) -> Result<(), Strin
         false => ip,
     };
     let address = SocketAddr::new(connect_ip, port);
-    let Hint { redis_cli, status } = Hint::new(config, address);
+    let ConnectHint { redis_cli, status } = ConnectHint::new(config, address);
     try_println!("  try      {redis_cli}")?;
     try_println!("  cluster  node {:016x}; status: {status}", member.id().0)?;
     try_println!("  mode     {}", mode::summary(member.mode()))?;

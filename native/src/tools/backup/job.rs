@@ -12,7 +12,7 @@ use trilith_store::sorted::SortedMap;
 
 use super::locator::ReplicaLocator;
 use super::manifest::RangeFile;
-use super::previous::{PreviousBackup, Reuse};
+use super::previous::{PreviousBackup, ReuseMethod};
 use super::target::{BackupDir, matches_entry, write_error};
 use super::transfer::{self, SnapshotKind, TransferError, connect};
 use crate::tools::client::Client;
@@ -27,7 +27,7 @@ pub const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     Node,
-    Previous(Reuse),
+    Previous(ReuseMethod),
     /// An interrupted attempt at this backup.
     Resumed,
 }
@@ -103,7 +103,7 @@ impl<'a> BackupJob<'a> {
         Ok(true)
     }
 
-    /// Reads each range from a snapshot of its own, `parallel` ranges at a time.
+    /// Reads each range from a separate snapshot, `parallel` ranges at a time.
     pub fn read_each_range(&self, parallel: u8) -> Result<(), CliError> {
         thread::scope(|scope| {
             for _ in 0..parallel {
@@ -175,14 +175,14 @@ impl<'a> BackupJob<'a> {
         let header = transfer::open(client, range, snapshot)?;
         let dir = self.target.dir();
         if let Some(file) = &self.target.completed_file(range)
-            && file.changed == header.changed
+            && file.last_change == header.last_change
             && matches_entry(dir, file)
         {
             transfer::close(client)?;
             return Ok((header.entry_for(file), Origin::Resumed));
         }
         if let Some(previous) = self.previous
-            && let Some(file) = previous.unchanged(range, header.changed)
+            && let Some(file) = previous.unchanged_file(range, header.last_change)
         {
             transfer::close(client)?;
             let method = previous.reuse(file, dir);

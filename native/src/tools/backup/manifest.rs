@@ -41,8 +41,8 @@ pub struct Manifest {
     /// The read quorum.
     pub r: u8,
     /// The rebalancing settings.
-    #[serde(default)]
-    pub moving: Option<RebalanceSettings>,
+    #[serde(default, rename = "moving")]
+    pub rebalancing: Option<RebalanceSettings>,
     /// Runtime settings (`CONFIG SET`) that had the same non-default value on all nodes.
     #[serde(default)]
     pub config: SortedMap<String, String>,
@@ -82,7 +82,8 @@ pub struct RangeFile {
     /// The timestamp of the last included entry, in Unix milliseconds.
     pub time_ms: u64,
     /// The last entry that modified the range's keys, or a later one. The next backup compares it to detect changes.
-    pub changed: ChangeMarker,
+    #[serde(rename = "changed")]
+    pub last_change: ChangeMarker,
     pub keys: u64,
     pub bytes: u64,
     /// The checksum in the file's trailer, in hexadecimal.
@@ -129,7 +130,7 @@ impl Manifest {
             n: 0,
             w: 0,
             r: 0,
-            moving: None,
+            rebalancing: None,
             config: SortedMap::new(),
             users: None,
             libraries: 0,
@@ -259,12 +260,12 @@ impl RangeFile {
         self.span.as_ref().is_some_and(|span| span.end.is_none())
     }
 
-    /// Counts the leading `files` that are contiguous spans of the same state, starting at the first key.
+    /// Counts the leading `files` that are contiguous spans of the same snapshot, starting at the first key.
     pub fn contiguous_spans(files: &[Self]) -> usize {
         let mut next = Some("");
         let same_state = files
             .iter()
-            .take_while(|file| file.changed == files[0].changed);
+            .take_while(|file| file.last_change == files[0].last_change);
         let mut count = 0;
         for span in same_state.map_while(|file| file.span.as_ref()) {
             if next != Some(&span.start) {
@@ -299,7 +300,7 @@ mod tests {
             term: 2,
             index: 7,
             time_ms: 1_700_000_000_000,
-            changed: ChangeMarker {
+            last_change: ChangeMarker {
                 term: 1,
                 index: 5,
                 time_ms: 1_699_999_999_999,
@@ -321,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standalone_backup_needs_every_span_of_one_state() {
+    fn a_standalone_backup_needs_every_span_of_one_snapshot() {
         let span = |number, start: &str, end: Option<&str>| RangeFile {
             span: Some(Span {
                 number,
@@ -341,7 +342,7 @@ mod tests {
         for number in 0..3 {
             let (mut incomplete, mut mixed) = (complete.clone(), complete.clone());
             incomplete.ranges.remove(number);
-            mixed.ranges[number].changed.index += 1;
+            mixed.ranges[number].last_change.index += 1;
             assert!(incomplete.check().is_err() && mixed.check().is_err());
         }
     }

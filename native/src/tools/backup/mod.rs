@@ -38,7 +38,7 @@ pub use args::BackupArgs;
 use job::{BackupJob, Origin};
 use locator::ReplicaLocator;
 use manifest::{Manifest, RangeFile};
-use previous::{PreviousBackup, Reuse};
+use previous::{PreviousBackup, ReuseMethod};
 use settings::Settings;
 use spans::SpanBackup;
 use target::BackupDir;
@@ -83,7 +83,7 @@ pub fn backup(args: &BackupArgs) -> Result<(), CliError> {
     let summary = Summary::new(&completed, previous.as_ref().map(|previous| &*previous.dir));
     let files = completed.into_iter().map(|(file, _)| file).collect();
     let mut manifest = Manifest {
-        moving: Some(status.moving),
+        rebalancing: Some(status.rebalancing),
         map_version: status.version,
         n: status.quorum.n,
         w: status.quorum.w,
@@ -130,8 +130,8 @@ impl<'a> Summary<'a> {
         };
         Self {
             transferred: totals(Origin::Node),
-            linked: totals(Origin::Previous(Reuse::HardLinked)),
-            copied: totals(Origin::Previous(Reuse::Copied)),
+            linked: totals(Origin::Previous(ReuseMethod::HardLinked)),
+            copied: totals(Origin::Previous(ReuseMethod::Copied)),
             resumed: totals(Origin::Resumed),
             previous,
         }

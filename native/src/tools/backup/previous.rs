@@ -15,7 +15,7 @@ pub struct PreviousBackup {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reuse {
+pub enum ReuseMethod {
     HardLinked,
     Copied,
 }
@@ -39,35 +39,35 @@ impl PreviousBackup {
     }
 
     /// Returns the file of `range`, if the range is unchanged and the file's size and checksum match the manifest.
-    pub fn unchanged(&self, range: u32, marker: ChangeMarker) -> Option<&RangeFile> {
+    pub fn unchanged_file(&self, range: u32, marker: ChangeMarker) -> Option<&RangeFile> {
         let file = self.manifest.file(range)?;
-        let is_same = file.changed == marker && file.span.is_none();
+        let is_same = file.last_change == marker && file.span.is_none();
         (is_same && matches_entry(&self.dir, file)).then_some(file)
     }
 
     /// Returns the span files of a standalone backup, if the data is unchanged and all files match the manifest.
     pub fn unchanged_spans(&self, marker: ChangeMarker) -> Option<&[RangeFile]> {
         let is_unchanged = |file: &RangeFile| {
-            file.span.is_some() && file.changed == marker && matches_entry(&self.dir, file)
+            file.span.is_some() && file.last_change == marker && matches_entry(&self.dir, file)
         };
         let files = &self.manifest.ranges;
         files.iter().all(is_unchanged).then_some(files)
     }
 
     /// Hard-links `file` into the backup in `dir`, or copies it if linking fails.
-    pub fn reuse(&self, file: &RangeFile, dir: &Path) -> io::Result<Reuse> {
+    pub fn reuse(&self, file: &RangeFile, dir: &Path) -> io::Result<ReuseMethod> {
         let (from, to) = (file.path(&self.dir), file.path(dir));
         match fs::remove_file(&to) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
         if fs::hard_link(&from, &to).is_ok() {
-            return Ok(Reuse::HardLinked);
+            return Ok(ReuseMethod::HardLinked);
         }
         let temp_path = dir.join(RANGES_DIR).join(format!("{}.draft", file.file));
         fs::copy(&from, &temp_path)?;
         fs::File::open(&temp_path)?.sync_all()?;
         rename_durably(&temp_path, &to)?;
-        Ok(Reuse::Copied)
+        Ok(ReuseMethod::Copied)
     }
 }

@@ -78,7 +78,7 @@ impl<'a> SpanBackup<'a> {
             self.completed.clear();
         }
         if let Some(previous) = self.previous.filter(|_| self.completed.is_empty())
-            && let Some(files) = previous.unchanged_spans(header.changed)
+            && let Some(files) = previous.unchanged_spans(header.last_change)
         {
             self.reuse(previous, files, now_ms)?;
         }
@@ -121,7 +121,7 @@ impl<'a> SpanBackup<'a> {
 
     /// Whether the snapshot that `header` describes has the same keys as that of the completed files.
     fn can_resume(&self, header: &RangeHeader) -> bool {
-        (self.completed.first()).is_some_and(|(file, _)| file.changed == header.changed)
+        (self.completed.first()).is_some_and(|(file, _)| file.last_change == header.last_change)
     }
 
     /// The span to read next; `None` after the last.

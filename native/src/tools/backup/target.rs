@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use trilith_store::sorted::SortedMap;
 
 use super::manifest::{MANIFEST_FILE, Manifest, RANGES_DIR, RangeFile, is_safe_file_name};
-use crate::embedded::files::draft::check_vacant;
 use crate::embedded::files::durable::{create_dir_durably, rename_durably};
+use crate::embedded::files::staging::check_empty;
 use crate::embedded::sys;
 use crate::tools::error::CliError;
 
@@ -40,7 +40,7 @@ impl BackupDir {
             ));
         }
         if !dir.join(JOURNAL_FILE).exists() {
-            check_vacant(dir, &[]).map_err(CliError::from_failure)?;
+            check_empty(dir, &[]).map_err(CliError::from_failure)?;
         }
         create_dir_durably(dir).map_err(fail)?;
         let path = dir.join(JOURNAL_FILE);
@@ -173,7 +173,7 @@ mod tests {
             term: 1,
             index: 1,
             time_ms: 1,
-            changed: ChangeMarker::default(),
+            last_change: ChangeMarker::default(),
             keys: 0,
             bytes: 0,
             crc64: String::new(),

@@ -30,7 +30,7 @@ pub enum TransferError {
     Local(CliError),
 }
 
-/// The reply to `RING BACKUP OPEN`, which describes a snapshot of a range.
+/// The reply to `RING BACKUP PASSWORDLESS`, which describes a snapshot of a range.
 #[derive(Deserialize)]
 pub struct RangeHeader {
     pub range: u32,
@@ -41,7 +41,8 @@ pub struct RangeHeader {
     /// The timestamp of the last entry in the snapshot, in Unix milliseconds.
     pub time_ms: u64,
     /// The last entry that modified the range's keys, or a later one.
-    pub changed: ChangeMarker,
+    #[serde(rename = "changed")]
+    pub last_change: ChangeMarker,
     keys: u64,
     keys_with_deadline: u64,
     /// Whether the node supports `RING BACKUP RDB`. Versions that store only strings do not.
@@ -56,7 +57,7 @@ impl RangeHeader {
             term: self.term,
             index: self.index,
             time_ms: self.time_ms,
-            changed: self.changed,
+            last_change: self.last_change,
             ..file.clone()
         }
     }
@@ -172,7 +173,7 @@ pub fn write(
         term: header.term,
         index: header.index,
         time_ms: header.time_ms,
-        changed: header.changed,
+        last_change: header.last_change,
         keys: written.keys,
         bytes: written.bytes,
         crc64: String::new(),

@@ -19,7 +19,7 @@ use crate::output::try_println;
 pub struct BenchArgs {
     /// What cannot be measured as a workload of an embedded store.
     #[command(subcommand)]
-    pub apart: Option<BenchCommand>,
+    pub command: Option<BenchCommand>,
 
     /// Comma-separated workloads, run in the order given: fillseq, fillrandom, overwrite, readrandom, readhot,
     /// readmissing, readseq, seekrandom, readwhilewriting, ycsb-a to ycsb-f, deleterandom. Fill workloads start from
@@ -38,7 +38,7 @@ pub struct BenchArgs {
 
     /// What to measure with.
     #[command(flatten)]
-    pub size: SizeArgs,
+    pub sizes: SizeArgs,
 
     /// Data directory. Defaults to a new directory in `./target` if that exists, otherwise in the system temporary
     /// directory. A new or empty directory is deleted afterwards unless `--keep` is set. To reuse a kept store, pass
@@ -166,7 +166,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 
 /// Runs `trilith bench`.
 pub fn run(args: &BenchArgs, open: &OpenFn<'_>) -> Result<(), String> {
-    match &args.apart {
+    match &args.command {
         Some(BenchCommand::Reopen(args)) => return super::reopen::run(args),
         Some(BenchCommand::Collections(args)) => return super::collections::run(args),
         None => {}
@@ -184,7 +184,7 @@ struct Bench<'a> {
     session: Session,
     target: Option<Box<dyn Target>>,
     /// Whether the store holds every key.
-    filled: bool,
+    is_filled: bool,
 }
 
 impl<'a> Bench<'a> {
@@ -193,9 +193,9 @@ impl<'a> Bench<'a> {
             args,
             open,
             dir,
-            session: Session::new(args.size.settings())?,
+            session: Session::new(args.sizes.settings())?,
             target: None,
-            filled: dir.has_existing_store,
+            is_filled: dir.has_existing_store,
         })
     }
 
@@ -204,11 +204,11 @@ impl<'a> Bench<'a> {
             self.print_heading()?;
         }
         for workload in self.args.workloads.clone() {
-            if !workload.fills() && !self.filled {
+            if !workload.is_fill() && !self.is_filled {
                 self.run_phase(Workload::FillRandom, "prefill")?;
             }
             let report = self.run_phase(workload, workload.name())?;
-            self.filled = workload != Workload::DeleteRandom;
+            self.is_filled = workload != Workload::DeleteRandom;
             self.print(&report)?;
         }
         let peak = super::process::peak_resident_bytes();
@@ -224,7 +224,7 @@ impl<'a> Bench<'a> {
         label: &'static str,
     ) -> Result<PhaseReport, String> {
         let path = &self.dir.path;
-        if workload.fills() {
+        if workload.is_fill() {
             if self.dir.has_existing_store {
                 return Err(not_empty_error(path));
             }
@@ -233,20 +233,20 @@ impl<'a> Bench<'a> {
         }
         let target = match &mut self.target {
             Some(target) => target,
-            none => none.insert((self.open)(path, &self.args.size.options())?),
+            none => none.insert((self.open)(path, &self.args.sizes.options())?),
         };
-        let limits = self.args.size.limits(self.args.threads);
+        let limits = self.args.sizes.limits(self.args.threads);
         let bar = progress_bar(self.session.operations(workload, &limits), label);
         let mut progress = |done| bar.set_position(done);
         let session = &self.session;
         let report = session.run(&**target, path, workload, &limits, &mut progress);
         bar.finish_and_clear();
-        self.filled = true;
+        self.is_filled = true;
         report
     }
 
     fn print_heading(&self) -> Result<(), String> {
-        let size = &self.args.size;
+        let size = &self.args.sizes;
         try_println!(
             "keys: {}, key size: {} B, value size: {} B, threads: {}, memory: {}, sync: {:?}",
             size.keys,
@@ -301,27 +301,27 @@ fn not_empty_error(dir: &Path) -> String {
 struct BenchDir {
     path: PathBuf,
     has_existing_store: bool,
-    remove: bool,
+    should_remove: bool,
 }
 
 impl BenchDir {
     fn choose(args: &BenchArgs) -> Result<Self, String> {
         let path = args.data.clone().unwrap_or_else(|| scratch_dir("bench"));
         let occupied = fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_some());
-        if occupied && args.workloads.iter().any(|workload| workload.fills()) {
+        if occupied && args.workloads.iter().any(|workload| workload.is_fill()) {
             return Err(not_empty_error(&path));
         }
         fs::create_dir_all(&path)
             .map_err(|error| format!("cannot create directory {}: {error}", path.display()))?;
         Ok(Self {
-            remove: !args.keep && !occupied,
+            should_remove: !args.keep && !occupied,
             has_existing_store: occupied,
             path,
         })
     }
 
     fn remove(&self) {
-        if self.remove {
+        if self.should_remove {
             // Leftover files are harmless, so a failure is ignored.
             let _ = fs::remove_dir_all(&self.path);
         }
@@ -402,7 +402,7 @@ mod tests {
     #[test]
     fn a_bare_sync_flag_means_always() {
         let parse =
-            |argv: &[&str]| CommandLine::try_parse_from(argv).map(|line| line.bench.size.sync);
+            |argv: &[&str]| CommandLine::try_parse_from(argv).map(|line| line.bench.sizes.sync);
         assert_eq!(parse(&["bench"]).unwrap(), Sync::Written);
         assert_eq!(parse(&["bench", "--sync"]).unwrap(), Sync::Always);
         assert_eq!(parse(&["bench", "--sync", "no"]).unwrap(), Sync::No);

@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use super::keys::{Permutation, Zipfian, mix};
 use super::report::{Latency, PhaseReport};
 use super::target::{Target, WriteStats};
-use super::values::Values;
+use super::values::ValuePool;
 use super::worker::{Shared, Worker, WorkerStats};
 use super::workload::Workload;
 use super::{error_text, gaps, process};
@@ -49,7 +49,7 @@ pub struct RunLimits {
 pub struct Session {
     pub(super) settings: Settings,
     pub(super) permutation: Permutation,
-    pub(super) values: Values,
+    pub(super) values: ValuePool,
     pub(super) next_key: AtomicU64,
     zipfian: OnceLock<Zipfian>,
 }
@@ -69,7 +69,7 @@ impl Session {
         }
         Ok(Self {
             permutation: Permutation::new(settings.keys, mix(settings.seed)),
-            values: Values::new(settings.value_bytes, mix(settings.seed ^ 1)),
+            values: ValuePool::new(settings.value_bytes, mix(settings.seed ^ 1)),
             next_key: AtomicU64::new(settings.keys),
             zipfian: OnceLock::new(),
             settings,
@@ -86,7 +86,7 @@ impl Session {
     pub fn operations(&self, workload: Workload, limits: &RunLimits) -> u64 {
         let keys = self.settings.keys;
         match workload {
-            _ if workload.fills() => keys,
+            _ if workload.is_fill() => keys,
             Workload::ReadSeq => keys * limits.threads as u64,
             Workload::DeleteRandom => limits.operations.unwrap_or(keys).min(keys),
             _ => match (limits.operations, limits.seconds) {
@@ -109,7 +109,7 @@ impl Session {
         if limits.threads == 0 {
             return Err("--threads must be at least 1".into());
         }
-        if workload.fills() {
+        if workload.is_fill() {
             self.next_key.store(self.settings.keys, Ordering::Relaxed);
         }
         if workload.is_skewed() {
@@ -117,24 +117,24 @@ impl Session {
         }
         let written_before = process::bytes_written();
         let stats_before = target.write_stats();
-        let seconds = limits.seconds.filter(|_| !workload.fills());
+        let seconds = limits.seconds.filter(|_| !workload.is_fill());
         let shared = Shared {
             session: self,
             target,
             workload,
             start: Instant::now(),
             stop: AtomicBool::new(false),
-            done: AtomicU64::new(0),
+            completed_ops: AtomicU64::new(0),
             limit_ns: seconds.map(|seconds| (seconds * 1e9) as u64),
         };
         let (worker_stats, background) = self.run_threads(&shared, limits, progress)?;
 
         let quiesce_start = Instant::now();
-        if workload.writes() {
+        if workload.has_writes() {
             target.quiesce()?;
         }
         let mut report = self.summarise(&shared, worker_stats, background)?;
-        report.settle_seconds = quiesce_start.elapsed().as_secs_f64();
+        report.quiesce_seconds = quiesce_start.elapsed().as_secs_f64();
         report.written_bytes = process::bytes_written().saturating_sub(written_before);
         report.write_stats = difference(stats_before, target.write_stats());
         report.disk_bytes = process::disk_bytes(directory);
@@ -174,7 +174,7 @@ impl Session {
 
             while !workers.iter().all(thread::ScopedJoinHandle::is_finished) {
                 thread::park_timeout(PROGRESS_INTERVAL);
-                progress(shared.done.load(Ordering::Relaxed));
+                progress(shared.completed_ops.load(Ordering::Relaxed));
             }
             shared.stop.store(true, Ordering::Relaxed);
             let join = |worker: thread::ScopedJoinHandle<'_, Result<WorkerStats, String>>| {
@@ -232,7 +232,7 @@ impl Session {
             longest_gap_ms: lengths().max().unwrap_or(0) as f64 / 1e6,
             stalls: lengths().filter(|length| *length >= window_ns).count() as u64,
             stall_window_ms: self.settings.stall_window_ms,
-            settle_seconds: 0.0,
+            quiesce_seconds: 0.0,
             user_bytes: written + background_bytes,
             written_bytes: 0,
             write_stats: None,
@@ -295,7 +295,7 @@ mod tests {
         for threads in [1, 4] {
             for (workload, _) in ALL {
                 let (session, model) = (session(), Model::default());
-                if !workload.fills() {
+                if !workload.is_fill() {
                     run(&session, &model, Workload::FillRandom, threads);
                 }
                 let report = run(&session, &model, workload, threads);

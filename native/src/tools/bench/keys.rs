@@ -24,7 +24,7 @@ impl Random {
     }
 
     /// Returns a random number in `0.0..1.0`.
-    pub fn unit(&mut self) -> f64 {
+    pub fn next_f64(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
@@ -109,7 +109,7 @@ impl Zipfian {
 
     /// Samples a rank.
     pub fn next(&self, rng: &mut Random) -> u64 {
-        let unit = rng.unit();
+        let unit = rng.next_f64();
         let scaled = unit * self.zeta;
         if scaled < 1.0 {
             return 0;

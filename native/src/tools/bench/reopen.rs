@@ -23,14 +23,14 @@ use super::error_text;
 use super::keys::{Permutation, Random, mix, write_key};
 use super::process::{disk_bytes, peak_resident_bytes_of};
 use super::report::format_bytes;
-use super::values::Values;
+use super::values::ValuePool;
 use crate::embedded::single_node::{Node, open_in};
 use crate::output::try_println;
 use crate::{FileStorage, NativeRuntime, block_on};
 
 /// The number of puts between two checks of the memtable sizes.
 const BATCH_SIZE: usize = 128;
-/// The fraction of the largest memtable size that counts as full. A node freezes a memtable at 75% of that, or later.
+/// The fraction of the maximum memtable size that counts as full. A node freezes a memtable at 75% of the maximum, or later.
 const FULL_FRACTION: f64 = 0.7;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -70,9 +70,9 @@ pub struct ReopenArgs {
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 
-    /// What a process that this one starts is to do.
-    #[arg(long, value_enum, hide = true)]
-    step: Option<ChildTask>,
+    /// The task of a child process that the benchmark starts.
+    #[arg(long = "step", value_enum, hide = true)]
+    child_task: Option<ChildTask>,
 }
 
 /// What is reopened.
@@ -101,7 +101,7 @@ enum ChildTask {
 
 /// Runs `trilith bench reopen`.
 pub fn run(args: &ReopenArgs) -> Result<(), String> {
-    match (args.step, &args.of[..], &args.data) {
+    match (args.child_task, &args.of[..], &args.data) {
         (Some(ChildTask::Fill), &[kind], Some(data)) => return fill_and_wait(args, kind, data),
         (Some(ChildTask::Open), _, Some(data)) => return open_embedded(args, data),
         _ => {}
@@ -167,7 +167,7 @@ async fn fill<M: FillTarget>(
     storage: &FileStorage,
 ) -> Result<String, String> {
     let permutation = Permutation::new(args.keys, mix(args.memory));
-    let values = Values::new(args.value_bytes, mix(args.keys));
+    let values = ValuePool::new(args.value_bytes, mix(args.keys));
     let mut rng = Random::new(mix(args.keys));
     let mut position = values.start(&mut rng);
     let mut pair = |number| {

@@ -71,7 +71,8 @@ pub struct PhaseReport {
     /// The threshold for counting a stall.
     pub stall_window_ms: u64,
     /// The time spent flushing and waiting for compactions after a workload that writes.
-    pub settle_seconds: f64,
+    #[serde(rename = "settle_seconds")]
+    pub quiesce_seconds: f64,
     /// Bytes of keys and values the workload wrote.
     pub user_bytes: u64,
     /// The bytes that the process passed to the kernel, including the final flush and compactions.
@@ -151,7 +152,7 @@ impl PhaseReport {
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if !self.workload.fills() && self.found < self.operations && self.user_bytes == 0 {
+        if !self.workload.is_fill() && self.found < self.operations && self.user_bytes == 0 {
             notes.push(format!("found: {} of {}", self.found, self.operations));
         }
         for (kind, latency) in [("read", self.read_latency), ("write", self.write_latency)] {
@@ -173,7 +174,7 @@ impl PhaseReport {
             };
             notes.push(format!(
                 "write amplification: {amplification:.2}{tables}; final flush and compaction: {:.2} s; size on disk: {}",
-                self.settle_seconds,
+                self.quiesce_seconds,
                 format_bytes(self.disk_bytes)
             ));
         }

@@ -7,12 +7,12 @@ const POOL_BYTES: usize = 1 << 20;
 const PIECE_BYTES: usize = 100;
 
 /// A shared pool of bytes, from which threads take their values as slices.
-pub struct Values {
+pub struct ValuePool {
     pool: Vec<u8>,
     value_bytes: usize,
 }
 
-impl Values {
+impl ValuePool {
     /// A pool for values of one size.
     #[must_use]
     pub fn new(value_bytes: usize, seed: u64) -> Self {
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn values_have_the_requested_size_and_differ() {
-        let values = Values::new(300, 7);
+        let values = ValuePool::new(300, 7);
         let mut position = values.start(&mut Random::new(1));
         let first = values.next(&mut position).to_vec();
         for _ in 0..10_000 {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn half_of_a_piece_repeats_the_other_half() {
-        let values = Values::new(100, 7);
+        let values = ValuePool::new(100, 7);
         let value = values.next(&mut 0);
         assert_eq!(value[..50], value[50..]);
         assert_ne!(value[..25], value[25..50]);

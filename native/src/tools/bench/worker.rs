@@ -26,7 +26,7 @@ pub(super) struct Shared<'a> {
     pub workload: Workload,
     pub start: Instant,
     pub stop: AtomicBool,
-    pub done: AtomicU64,
+    pub completed_ops: AtomicU64,
     /// The time limit of the phase, if any.
     pub limit_ns: Option<u64>,
 }
@@ -102,7 +102,9 @@ impl<'a> Worker<'a> {
             }
         }
         let unreported = self.stats.operations % STRIDE;
-        self.shared.done.fetch_add(unreported, Ordering::Relaxed);
+        self.shared
+            .completed_ops
+            .fetch_add(unreported, Ordering::Relaxed);
         self.stats.end_ns = self.last_ns;
         self.stats.gaps.finish(self.last_ns);
         Ok(self.stats)
@@ -129,7 +131,9 @@ impl<'a> Worker<'a> {
         self.stats.gaps.record(self.last_ns, now);
         self.last_ns = now;
         if self.stats.operations.is_multiple_of(STRIDE) {
-            self.shared.done.fetch_add(STRIDE, Ordering::Relaxed);
+            self.shared
+                .completed_ops
+                .fetch_add(STRIDE, Ordering::Relaxed);
         }
     }
 
@@ -140,11 +144,11 @@ impl<'a> Worker<'a> {
             FillSeq => self.put(index),
             FillRandom => self.put(session.permutation.at(index)),
             Overwrite => {
-                let number = self.uniform();
+                let number = self.uniform_key();
                 self.put(number)
             }
             ReadRandom | ReadWhileWriting => {
-                let number = self.uniform();
+                let number = self.uniform_key();
                 self.get(number)
             }
             ReadHot => {
@@ -153,7 +157,7 @@ impl<'a> Worker<'a> {
             }
             ReadMissing => self.get_missing(),
             SeekRandom => {
-                let number = self.uniform();
+                let number = self.uniform_key();
                 self.seek(number, PAIRS_PER_SEEK)
             }
             DeleteRandom => self.delete(session.permutation.at(index)),
@@ -169,7 +173,7 @@ impl<'a> Worker<'a> {
             let number = self.shared.session.next_key.fetch_add(1, Ordering::Relaxed);
             return self.put(number);
         }
-        let number = self.skewed();
+        let number = self.zipfian_key();
         match (self.workload, is_read) {
             (YcsbE, _) => {
                 let pairs = 1 + self.rng.below(MAX_YCSB_SCAN_LEN);
@@ -184,12 +188,12 @@ impl<'a> Worker<'a> {
         }
     }
 
-    fn uniform(&mut self) -> u64 {
+    fn uniform_key(&mut self) -> u64 {
         self.rng.below(self.shared.session.settings.keys)
     }
 
     /// Samples a zipfian key: skewed towards the latest inserts for ycsb-d, and scattered over all keys otherwise.
-    fn skewed(&mut self) -> u64 {
+    fn zipfian_key(&mut self) -> u64 {
         let session = self.shared.session;
         let rank = session.zipfian().next(&mut self.rng);
         if self.workload == Workload::YcsbD {
@@ -227,7 +231,7 @@ impl<'a> Worker<'a> {
 
     /// Reads a missing key, formed as in db_bench by appending a byte to an existing one.
     fn get_missing(&mut self) -> Result<OperationKind, String> {
-        let number = self.uniform();
+        let number = self.uniform_key();
         self.set_key(number);
         self.key.push(b'.');
         self.read_key()
@@ -266,7 +270,7 @@ impl<'a> Worker<'a> {
                 let now = shared.start.elapsed().as_nanos() as u64;
                 self.stats.gaps.record(self.last_ns, now);
                 self.last_ns = now;
-                shared.done.fetch_add(STRIDE, Ordering::Relaxed);
+                shared.completed_ops.fetch_add(STRIDE, Ordering::Relaxed);
             }
         };
         shared.target.scan(None, u64::MAX, &mut visit)?;

@@ -79,13 +79,13 @@ impl Workload {
 
     /// Whether the workload starts from an empty store and writes every key once.
     #[must_use]
-    pub fn fills(self) -> bool {
+    pub fn is_fill(self) -> bool {
         matches!(self, FillSeq | FillRandom)
     }
 
     /// Whether the workload modifies the store.
     #[must_use]
-    pub fn writes(self) -> bool {
+    pub fn has_writes(self) -> bool {
         !matches!(
             self,
             ReadRandom | ReadHot | ReadMissing | ReadSeq | SeekRandom | YcsbC

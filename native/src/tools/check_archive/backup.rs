@@ -117,7 +117,7 @@ fn json_report(
         "keys": manifest.keys(),
         "bytes": manifest.bytes(),
         "quorum": { "n": manifest.n, "w": manifest.w, "r": manifest.r },
-        "moving": manifest.moving,
+        "moving": manifest.rebalancing,
         "config": manifest.config,
         "users": users,
         "ranges": results.iter().map(file_json).collect::<Value>(),

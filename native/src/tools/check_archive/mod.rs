@@ -11,7 +11,7 @@ use trilith_cluster::restore::{
     describe_skipped, inspect, truncate_tail, valid_len,
 };
 use trilith_cluster::ring::Mode;
-use trilith_redis::archive::aof::{Kind, Scan};
+use trilith_redis::archive::aof::{Kind, ScanSummary};
 
 use super::error::CliError;
 use super::load::report::{self, name_of};
@@ -45,7 +45,7 @@ struct CheckedFile {
     name: String,
     kind: &'static str,
     bytes: u64,
-    inspection: Result<FileSummary>,
+    summary: Result<FileSummary>,
     /// Whether this is the newest file, which may have a torn tail.
     is_newest: bool,
     repair: Option<Truncation>,
@@ -121,7 +121,7 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
     let (dir, object) = source.open()?;
     let (mut files, mut inventory) = (Vec::new(), None);
     let bar = Bar::new("Reading");
-    if let Source::Log(_) = source {
+    if let Source::MultiPartAof(_) = source {
         let fail = |error| load_error(&source, &error);
         let log = AofDir::open(dir.clone(), object).await.map_err(fail)?;
         let scan = log.scan(ScanDepth::Full, None, |progress| bar.update(progress));
@@ -136,7 +136,7 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
                     Kind::History => "replaced",
                 },
                 bytes: entry.bytes,
-                inspection: entry.summary.clone(),
+                summary: entry.summary.clone(),
                 is_newest: newest == Some(&entry.file),
                 repair: None,
             });
@@ -158,7 +158,7 @@ async fn check_source(source: Source, fix: bool) -> Result<SourceReport, CliErro
             name: name_of(&object),
             kind: if is_rdb { "snapshot" } else { "commands" },
             bytes: total_bytes,
-            inspection: inspect(reader, object, is_rdb, on_progress).await,
+            summary: inspect(reader, object, is_rdb, on_progress).await,
             is_newest: true,
             repair: None,
         });
@@ -205,8 +205,8 @@ async fn repair_file(
 }
 
 impl CheckedFile {
-    fn commands(&self) -> Option<&Scan> {
-        self.inspection.as_ref().ok()?.commands.as_ref()
+    fn commands(&self) -> Option<&ScanSummary> {
+        self.summary.as_ref().ok()?.commands.as_ref()
     }
 
     fn has_torn_tail(&self) -> bool {
@@ -219,7 +219,7 @@ impl CheckedFile {
     }
 
     fn has_error(&self, kind: ErrorKind) -> bool {
-        matches!(&self.inspection, Err(error) if error.kind() == kind)
+        matches!(&self.summary, Err(error) if error.kind() == kind)
     }
 
     fn has_newer_format(&self) -> bool {
@@ -234,12 +234,12 @@ impl CheckedFile {
 
     fn is_corrupt(&self) -> bool {
         let is_repaired = self.repair.is_some();
-        let has_failed = self.inspection.is_err() && !self.has_newer_format() && !is_repaired;
+        let has_failed = self.summary.is_err() && !self.has_newer_format() && !is_repaired;
         has_failed || (self.has_torn_tail() && !self.is_newest)
     }
 
     fn time_range(&self) -> Option<(u64, u64)> {
-        let inspection = self.inspection.as_ref().ok()?;
+        let inspection = self.summary.as_ref().ok()?;
         let snapshot = inspection.snapshot.as_ref();
         let seconds = snapshot.and_then(|snapshot| snapshot.seconds);
         let commands = inspection.commands.as_ref().and_then(|scan| scan.time_span);
@@ -255,7 +255,7 @@ impl CheckedFile {
             );
             return Cell::new(text, Severity::Warn);
         }
-        let inspection = match &self.inspection {
+        let inspection = match &self.summary {
             Err(error) => return Cell::new(error, Severity::Bad),
             Ok(inspection) => inspection,
         };
@@ -285,7 +285,7 @@ impl CheckedFile {
     }
 
     fn counts(&self) -> Option<&SnapshotCounts> {
-        let snapshot = self.inspection.as_ref().ok()?.snapshot.as_ref()?;
+        let snapshot = self.summary.as_ref().ok()?.snapshot.as_ref()?;
         snapshot.counts.as_ref()
     }
 }
@@ -311,7 +311,7 @@ fn text_report(report: &SourceReport) -> String {
             plain(file.kind),
             plain(format_size(file.bytes)),
             or_blank(file.counts().map(|counts| counts.keys)),
-            or_blank(file.commands().map(|scan| scan.commands)),
+            or_blank(file.commands().map(|scan| scan.command_count)),
             plain(from),
             plain(to),
             file.status_cell(),
@@ -321,7 +321,7 @@ fn text_report(report: &SourceReport) -> String {
     if report.mode == Mode::Standalone {
         text.push_str("Written in standalone mode.\n");
     }
-    for (kind, count) in report.files.iter().flat_map(unsupported) {
+    for (kind, count) in report.files.iter().flat_map(unsupported_counts) {
         let kind = describe_skipped(&kind);
         text.push_str(&format!("Unsupported: {kind} ({count}).\n"));
     }
@@ -338,7 +338,7 @@ fn text_report(report: &SourceReport) -> String {
     text
 }
 
-fn unsupported(file: &CheckedFile) -> Vec<(String, u64)> {
+fn unsupported_counts(file: &CheckedFile) -> Vec<(String, u64)> {
     let unsupported = file.counts().map(|counts| counts.unsupported.clone());
     unsupported.into_iter().flatten().collect()
 }
@@ -353,7 +353,7 @@ fn json_report(report: &SourceReport) -> Value {
             "kind": file.kind,
             "bytes": file.bytes,
             "keys": file.counts().map(|counts| counts.keys),
-            "commands": commands.map(|scan| scan.commands),
+            "commands": commands.map(|scan| scan.command_count),
             "from": times.map(|(from, _)| from),
             "to": times.map(|(_, to)| to),
             "gaps": commands.map(|scan| scan.gaps.iter().map(|gap| gap.seconds).collect::<Vec<_>>()),
@@ -364,8 +364,8 @@ fn json_report(report: &SourceReport) -> Value {
             })),
             "mended": file.repair.as_ref().map(|repair| name_of(&repair.saved_tail)),
             "checksum": file.counts().map(|counts| counts.has_checksum),
-            "unsupported": Value::from_iter(unsupported(file)),
-            "error": file.inspection.as_ref().err().map(ToString::to_string),
+            "unsupported": Value::from_iter(unsupported_counts(file)),
+            "error": file.summary.as_ref().err().map(ToString::to_string),
             "newer": file.has_newer_format(),
         })
     };

@@ -22,7 +22,7 @@ pub struct Connection<L = Link> {
 }
 
 /// Builds the error for malformed input or an unexpected reply.
-pub fn unexpected(message: impl Into<String>) -> io::Error {
+pub fn protocol_error(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
@@ -48,7 +48,7 @@ impl<L: Read + Write> Connection<L> {
 
     pub fn read_reply(&mut self) -> io::Result<Reply> {
         loop {
-            if let Some((reply, len)) = read_reply(&self.input).map_err(unexpected)? {
+            if let Some((reply, len)) = read_reply(&self.input).map_err(protocol_error)? {
                 self.input.advance(len);
                 return Ok(reply);
             }
@@ -68,7 +68,7 @@ impl<L: Read + Write> Connection<L> {
                 }
             }
         }
-        Err(unexpected("reply line is too long"))
+        Err(protocol_error("reply line is too long"))
     }
 
     /// Reads raw bytes: at least one, and at most `max_bytes`.

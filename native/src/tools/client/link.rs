@@ -14,7 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use trilith_redis::command::Reply;
 
-use super::connection::unexpected;
+use super::connection::protocol_error;
 use super::pin::PinnedVerifier;
 use crate::resp::read_reply;
 use crate::server::failure::Failure;
@@ -50,15 +50,15 @@ const SOURCE_TLS_FILES: PemLoader = PemLoader {
 
 /// The kind of server to connect to. Each has its own environment variables, so that neither receives the other's password.
 #[derive(Clone, Copy)]
-pub enum Peer {
+pub enum ServerKind {
     /// A Trilith node.
     Node,
     /// The source of `trilith follow`, whose variables begin with `TRILITH_SOURCE_`.
     Source,
 }
 
-impl Peer {
-    /// Reads this peer's counterpart of the node variable `name` from the environment.
+impl ServerKind {
+    /// Reads this server kind's counterpart of the node variable `name` from the environment.
     fn env_var(self, name: &str) -> Option<OsString> {
         match self {
             Self::Node => std::env::var_os(name),
@@ -80,7 +80,7 @@ impl Peer {
         self.pin_file().or_else(|| self.env_var(CA_VAR))
     }
 
-    /// An empty variable counts as unset, unless a user is named: one with `nopass` still needs AUTH.
+    /// Returns the password. An empty variable counts as unset, unless a user is named: a `nopass` user still needs AUTH.
     fn password(self) -> Option<String> {
         PASSWORD_VARS
             .iter()
@@ -101,23 +101,23 @@ pub enum Link {
 
 /// Returns the password for nodes, from the environment.
 pub fn password() -> Option<String> {
-    Peer::Node.password()
+    ServerKind::Node.password()
 }
 
 /// Returns the user name for nodes, from the environment.
 pub fn user() -> Option<String> {
-    Peer::Node.user()
+    ServerKind::Node.user()
 }
 
 impl Link {
     /// Connects and authenticates to the node at `address` (`HOST:PORT`). `io_timeout` applies to each read and write.
     pub fn connect(address: &str, connect: Duration, io_timeout: Duration) -> io::Result<Self> {
-        Self::connect_to(Peer::Node, address, connect, io_timeout)
+        Self::connect_to(ServerKind::Node, address, connect, io_timeout)
     }
 
     /// Like [`connect`](Self::connect), but with the credentials for `peer`.
     pub fn connect_to(
-        peer: Peer,
+        peer: ServerKind,
         address: &str,
         connect_timeout: Duration,
         io_timeout: Duration,
@@ -148,7 +148,7 @@ impl Link {
     }
 
     /// Wraps `stream` in TLS if the environment enables it.
-    fn maybe_tls(peer: Peer, stream: TcpStream, host: &str) -> io::Result<Self> {
+    fn maybe_tls(peer: ServerKind, stream: TcpStream, host: &str) -> io::Result<Self> {
         let Some(trusted) = peer.trusted_file() else {
             return Ok(Self::Plain(stream));
         };
@@ -160,7 +160,7 @@ impl Link {
     }
 
     /// Sends `AUTH` if the environment has a password.
-    fn authenticate(&mut self, peer: Peer) -> io::Result<()> {
+    fn authenticate(&mut self, peer: ServerKind) -> io::Result<()> {
         let Some(password) = peer.password() else {
             return Ok(());
         };
@@ -171,7 +171,7 @@ impl Link {
         self.write_all(&request)?;
         let mut input = Vec::new();
         loop {
-            match read_reply(&input).map_err(unexpected)? {
+            match read_reply(&input).map_err(protocol_error)? {
                 None => {}
                 Some((Reply::Error(text), _)) if !text.contains(NO_PASSWORD_ERROR) => {
                     return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
@@ -188,10 +188,10 @@ impl Link {
 }
 
 /// Builds the TLS configuration: verification of the server, and the optional client certificate.
-fn tls_config(peer: Peer, trusted: &Path) -> Result<ClientConfig, Failure> {
+fn tls_config(peer: ServerKind, trusted: &Path) -> Result<ClientConfig, Failure> {
     let files = match peer {
-        Peer::Node => NODE_TLS_FILES,
-        Peer::Source => SOURCE_TLS_FILES,
+        ServerKind::Node => NODE_TLS_FILES,
+        ServerKind::Source => SOURCE_TLS_FILES,
     };
     let trusted = FileContent::read(trusted)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -20,8 +20,8 @@ use trilith_redis::command::Reply;
 
 use crate::resp::read_reply;
 pub(crate) use cluster::ClusterClient;
-use connection::unexpected;
-pub(crate) use link::{Link, Peer, password, user};
+use connection::protocol_error;
+pub(crate) use link::{Link, ServerKind, password, user};
 
 /// Exceeds the combined size of the largest key and value.
 const MAX_REPLY_BYTES: usize = 1040 << 20;
@@ -66,7 +66,7 @@ impl Client {
         Reply::Array(args.iter().map(arg).collect()).encode(&mut request);
         self.stream.write_all(&request)?;
         loop {
-            if let Some((reply, len)) = read_reply(&self.input).map_err(unexpected)? {
+            if let Some((reply, len)) = read_reply(&self.input).map_err(protocol_error)? {
                 self.input.drain(..len);
                 return Ok(reply);
             }
@@ -119,7 +119,7 @@ fn describe_tls(error: &rustls::Error) -> String {
         _ => return error.to_string(),
     };
     let reason = match reason {
-        _ if *reason == pin::MISMATCH => "is not the pinned one",
+        _ if *reason == pin::MISMATCH_ERROR => "is not the pinned one",
         UnknownIssuer => "is not signed by a trusted CA",
         NotValidForNameContext { presented, .. } if presented.is_empty() => {
             "has no subject alternative name"

@@ -14,7 +14,7 @@ const VERSION_TAG: u8 = 0xa0;
 const FIELDS_BEFORE_KEY: usize = 5;
 
 /// The error for a certificate that is not pinned.
-pub const MISMATCH: CertificateError = CertificateError::ApplicationVerificationFailure;
+pub const MISMATCH_ERROR: CertificateError = CertificateError::ApplicationVerificationFailure;
 
 /// A verifier that accepts exactly the pinned certificates, regardless of their names, issuers and validity periods.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl ServerCertVerifier for PinnedVerifier {
         let mut pinned = self.certificates.iter();
         match pinned.any(|pinned| pinned[..] == certificate[..]) {
             true => Ok(ServerCertVerified::assertion()),
-            false => Err(MISMATCH.into()),
+            false => Err(MISMATCH_ERROR.into()),
         }
     }
 

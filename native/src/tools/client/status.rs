@@ -22,7 +22,8 @@ pub struct Status {
     pub mode: Mode,
     /// The configured N, W and R.
     pub quorum: QuorumSizes,
-    pub moving: RebalanceSettings,
+    #[serde(rename = "moving")]
+    pub rebalancing: RebalanceSettings,
     /// The members in the node's cluster map; empty until the node has a map.
     pub members: Vec<Member>,
     /// The rebalancing progress of the ranges that the node leads.
@@ -72,7 +73,7 @@ impl Status {
     /// Returns the client addresses of the other members that the node can reach.
     pub fn reachable_peer_addresses(&self) -> Vec<String> {
         let members = self.members.iter();
-        let reachable = members.filter(|member| member.id != self.me && !member.silent);
+        let reachable = members.filter(|member| member.id != self.me && !member.is_unreachable);
         reachable.map(|member| member.address.clone()).collect()
     }
 }
@@ -81,7 +82,8 @@ impl Status {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StorageFault {
     /// Whether the node must be restarted. Otherwise it recovers automatically.
-    pub stopped: bool,
+    #[serde(rename = "stopped")]
+    pub needs_restart: bool,
     pub full: bool,
     #[serde(rename = "what")]
     pub message: String,
@@ -138,18 +140,18 @@ pub struct Member {
     #[serde(default)]
     pub zone: String,
     /// The member's relative share of the replicas.
-    #[serde(default = "one")]
+    #[serde(default = "default_weight")]
     pub weight: u32,
     /// `active` or `draining`.
     #[serde(default)]
     pub state: String,
     /// Whether the replying node has received nothing from the member for longer than an election takes.
-    #[serde(default)]
-    pub silent: bool,
+    #[serde(default, rename = "silent")]
+    pub is_unreachable: bool,
     /// The condition that the member last reported to the replying node.
     #[serde(default)]
     pub condition: Option<String>,
-    /// Whether the replying node has seen the member fail repeatedly, and does not return its ranges to it yet.
+    /// Whether the replying node has seen the member fail repeatedly, and does not return leadership to it yet.
     #[serde(default)]
     pub on_probation: bool,
     /// The number of ranges that the member leads or should lead.
@@ -160,7 +162,7 @@ pub struct Member {
     pub replicas: u64,
 }
 
-fn one() -> u32 {
+fn default_weight() -> u32 {
     1
 }
 

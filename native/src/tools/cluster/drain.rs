@@ -23,7 +23,7 @@ pub struct DrainArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub struct DrainArgs {
 pub fn drain(args: &DrainArgs) -> Result<Output, CliError> {
     drain_with(args, |forecast| {
         // With `--json`, the forecast is part of the output.
-        if !args.at.json {
+        if !args.connect.json {
             notice::print(&forecast.text);
         }
         if forecast.loses_voters && !args.yes {
@@ -48,7 +48,7 @@ fn drain_with(
     args: &DrainArgs,
     notify: impl FnOnce(&RedundancyForecast),
 ) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let before = ClusterReport::query(&cluster)?;
     let status = &before.status;
     let id = resolve(&args.node, &status.members, &cluster.address)?;
@@ -83,7 +83,7 @@ mod tests {
         DrainArgs {
             node: node.into(),
             yes: true,
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
             wait: WaitArgs::default(),
         }
     }

@@ -1,5 +1,5 @@
 //! Describes the consistency and fault tolerance of a choice of N, W and R, with the wording of docs/guarantees.md. The
-//! fault tolerance is derived from [`Quorum::tolerates`].
+//! fault tolerance is derived from [`Quorum::tolerance`].
 
 use trilith_cluster::ring::Quorum;
 
@@ -15,7 +15,7 @@ pub fn consistency(quorum: Quorum) -> &'static str {
 
 /// Describes how many node failures and lost disks `quorum` tolerates.
 pub fn fault_tolerance(quorum: Quorum) -> String {
-    let tolerated = quorum.tolerates();
+    let tolerated = quorum.tolerance();
     let followers = |down: u8| match down {
         0 => "need every follower".to_owned(),
         down => format!("tolerate {} down", count(down.into(), "follower")),
@@ -38,7 +38,7 @@ pub fn fault_tolerance(quorum: Quorum) -> String {
             count(disks.into(), "disk")
         ),
     };
-    if quorum.replicas() == 1 {
+    if quorum.replica_count() == 1 {
         return format!("a range is unavailable while its node is down; {durability}");
     }
     format!("{availability}; {failover}; {durability}")
@@ -46,7 +46,7 @@ pub fn fault_tolerance(quorum: Quorum) -> String {
 
 /// Whether losing one machine can lose acknowledged writes with the `requested` quorum, but not with the `current` one.
 pub fn weakens_durability(current: Option<Quorum>, requested: Quorum) -> bool {
-    let is_safe = |quorum: Quorum| quorum.tolerates().disks > 0;
+    let is_safe = |quorum: Quorum| quorum.tolerance().disks > 0;
     !is_safe(requested) && current.is_none_or(is_safe)
 }
 
@@ -66,7 +66,11 @@ mod tests {
             let cells: Vec<&str> = row.unwrap().split('|').map(str::trim).collect();
             let tolerance = fault_tolerance(quorum);
             assert_eq!(cells[3..5], [consistency(quorum), &tolerance]);
-            let (e, c, k) = (quorum.elect(), quorum.commit(), quorum.confirm());
+            let (e, c, k) = (
+                quorum.election_quorum(),
+                quorum.commit_quorum(),
+                quorum.confirm_quorum(),
+            );
             let row = format!("{start} {e} | {c} | {k} |");
             assert!(RING_DOC.contains(&row), "{row}");
         }

@@ -56,7 +56,7 @@ impl ClusterReport {
             .count() as u64
     }
 
-    /// Whether any node has put `member` on probation. Each node counts only the failures that it has observed in others.
+    /// Whether any node withholds leadership from `member` after repeated failures. A node counts only those of other nodes.
     pub fn is_on_probation(&self, member: Id) -> bool {
         let mut rows = self.statuses().flat_map(|status| &status.members);
         rows.any(|row| row.id == member && row.on_probation)
@@ -65,7 +65,8 @@ impl ClusterReport {
     /// Whether the cluster has converged, and every member is reachable and either ready or drained. The queried node
     /// counts even if it is not a member yet.
     pub fn is_healthy(&self) -> bool {
-        let is_reachable = |member: &Member| !member.silent && self.reply(member.id).is_some();
+        let is_reachable =
+            |member: &Member| !member.is_unreachable && self.reply(member.id).is_some();
         let is_normal = |&node: &Id| self.abnormal_condition(node).is_none();
         self.faulty_count() == 0
             && self.replies.keys().all(is_normal)

@@ -111,18 +111,18 @@ pub fn run(args: &ClusterArgs) -> Result<(), CliError> {
     match &args.action {
         ClusterAction::Start(args) => start::run(args),
         ClusterAction::Status(args) if args.watch => status::watch(args),
-        ClusterAction::Status(args) => status::status(&args.at)?.print(&args.at),
+        ClusterAction::Status(args) => status::status(&args.connect)?.print(&args.connect),
         ClusterAction::Nodes(args) => nodes::nodes(args)?.print(args),
-        ClusterAction::Ranges(args) => ranges::ranges(args)?.print(&args.at),
-        ClusterAction::Drain(args) => drain::drain(args)?.print(&args.at),
-        ClusterAction::Remove(args) => remove::remove(args)?.print(&args.at),
-        ClusterAction::Rebalance(args) => rebalance::rebalance(args)?.print(&args.at),
+        ClusterAction::Ranges(args) => ranges::ranges(args)?.print(&args.connect),
+        ClusterAction::Drain(args) => drain::drain(args)?.print(&args.connect),
+        ClusterAction::Remove(args) => remove::remove(args)?.print(&args.connect),
+        ClusterAction::Rebalance(args) => rebalance::rebalance(args)?.print(&args.connect),
         ClusterAction::Pause(args) => pause::pause(args)?.print(args),
         ClusterAction::Resume(args) => resume::resume(args)?.print(args),
-        ClusterAction::Set(args) => set::set(args)?.print(&args.at),
-        ClusterAction::Rate(args) => rate::rate(args)?.print(&args.at),
-        ClusterAction::Transfer(args) => transfer::transfer(args)?.print(&args.at),
-        ClusterAction::Recover(args) => recover::recover(args)?.print(&args.at),
+        ClusterAction::Set(args) => set::set(args)?.print(&args.connect),
+        ClusterAction::Rate(args) => rate::rate(args)?.print(&args.connect),
+        ClusterAction::Transfer(args) => transfer::transfer(args)?.print(&args.connect),
+        ClusterAction::Recover(args) => recover::recover(args)?.print(&args.connect),
         ClusterAction::Password(args) => password::reset(args),
     }
 }
@@ -150,7 +150,7 @@ mod tests {
         let Ok(ClusterAction::Status(args)) = parse("status") else {
             panic!("not status");
         };
-        let ConnectArgs { at, json } = args.at;
+        let ConnectArgs { at, json } = args.connect;
         assert_eq!((at.as_str(), json), ("127.0.0.1:6379", false));
         let Ok(ClusterAction::Nodes(nodes)) = parse("nodes --at 10.0.0.5:7001 --json") else {
             panic!("not nodes");

@@ -14,20 +14,20 @@ pub struct RateArgs {
     /// Maximum bytes per second that each node sends to new replicas, such as 64mb; also limits backups.
     ///
     /// Nodes slow rebalancing down further when client writes are delayed.
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, required_unless_present = "at_once")]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size, required_unless_present = "concurrency")]
     pub bytes_per_second: Option<u64>,
 
     /// Maximum number of ranges that each node moves concurrently.
-    #[arg(long = "concurrency", alias = "at-once", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
-    pub at_once: Option<u16>,
+    #[arg(long, alias = "at-once", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub concurrency: Option<u16>,
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 }
 
 pub fn rate(args: &RateArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     if args.bytes_per_second == Some(0) {
         let at = &cluster.address;
         return Err(CliError::usage(
@@ -35,11 +35,11 @@ pub fn rate(args: &RateArgs) -> Result<Output, CliError> {
             format!("to stop rebalancing: trilith cluster pause --at {at}"),
         ));
     }
-    let current = cluster.status()?.moving;
+    let current = cluster.status()?.rebalancing;
     let settings = RebalanceSettings {
         paused: current.paused,
         bytes_per_second: args.bytes_per_second.unwrap_or(current.bytes_per_second),
-        concurrency: args.at_once.unwrap_or(current.concurrency),
+        concurrency: args.concurrency.unwrap_or(current.concurrency),
     };
     let bytes = settings.bytes_per_second.to_string();
     let concurrency = settings.concurrency.to_string();

@@ -14,7 +14,7 @@ use crate::tools::error::CliError;
 pub struct RebalanceArgs {
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
@@ -22,13 +22,13 @@ pub struct RebalanceArgs {
 }
 
 pub fn rebalance(args: &RebalanceArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let report = ClusterReport::query(&cluster)?;
     let newest = report.version();
     // Unless rebalancing has to be resumed, no new version of the cluster map is expected.
     let mut base_version = newest.saturating_sub(1);
     // A node with a stale cluster map may have missed a pause.
-    if report.status.moving.paused || report.status.version < newest {
+    if report.status.rebalancing.paused || report.status.version < newest {
         cluster.execute(&["RING", "MOVING", "RESUME"], "resuming rebalancing")?;
         base_version = newest;
     }
@@ -56,7 +56,7 @@ mod tests {
         pause(&cluster.connect_args()).unwrap();
         cluster.delay_convergence(2);
         let args = RebalanceArgs {
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
             wait: WaitArgs::default(),
         };
         let output = rebalance(&args).unwrap();

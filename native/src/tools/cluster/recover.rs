@@ -42,7 +42,7 @@ pub struct RecoverArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 }
 
 /// The ranges that `trilith cluster recover` acts on.
@@ -65,7 +65,7 @@ fn parse_recover_target(text: &str) -> Result<RecoverTarget, String> {
 
 /// Reconfigures each selected range to a single replica.
 pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let mut recovered = Vec::new();
     loop {
         let status = cluster.status()?;
@@ -79,7 +79,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
             cluster: &cluster,
             status: &status,
             ranges: &ranges,
-            survivor: survivor.transpose()?,
+            kept_node: survivor.transpose()?,
         }
         .plans(args.range)?;
         if plans.is_empty() {
@@ -96,7 +96,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Output, CliError> {
             let operation = format!("recovering {}", ranges.title(plan.name));
             let mut command = vec!["RING", "RECOVER", &number];
             command.extend(plan.range.is_none().then_some("ANEW"));
-            client_for(&cluster, &status, plan.survivor).execute(&command, &operation)?;
+            client_for(&cluster, &status, plan.kept_node).execute(&command, &operation)?;
         }
         for plan in &plans {
             await_leader(&cluster, &status, plan.name, |_| true)?;
@@ -119,7 +119,7 @@ fn stable_ranges(cluster: &ClusterClient, status: &Status) -> Ranges {
         let is_unchanged = leaderless(&before).eq(leaderless(&ranges));
         let mut electable = leaderless(&ranges)
             .filter_map(|name| ranges.get(name))
-            .filter(|range| could_elect(range));
+            .filter(|range| has_election_quorum(range));
         if is_unchanged && electable.next().is_none() {
             break;
         }
@@ -164,7 +164,7 @@ struct RecoveryPlan<'a> {
     name: RangeName,
     /// The range's replicas, or `None` if none is left and the range is recreated.
     range: Option<&'a RangeView>,
-    survivor: Id,
+    kept_node: Id,
 }
 
 /// Chooses the surviving replica of each range to recover.
@@ -173,7 +173,7 @@ struct Planner<'a> {
     status: &'a Status,
     ranges: &'a Ranges,
     /// The node that the operator chose with `--keep`, if any.
-    survivor: Option<Id>,
+    kept_node: Option<Id>,
 }
 
 impl<'a> Planner<'a> {
@@ -217,7 +217,11 @@ impl<'a> Planner<'a> {
                 format!("list the ranges: trilith cluster ranges --at {at}"),
             ));
         }
-        let is_silent = |id| self.status.member(id).is_some_and(|member| member.silent);
+        let is_silent = |id| {
+            self.status
+                .member(id)
+                .is_some_and(|member| member.is_unreachable)
+        };
         if let Some(other) = self.ranges.unreachable().find(|&id| !is_silent(id)) {
             return Err(CliError::failed(
                 format!(
@@ -237,20 +241,20 @@ impl<'a> Planner<'a> {
             RangeName::META => 0,
             RangeName(number) => number as usize % versions.len().max(1),
         };
-        let survivor = self.survivor.or(versions.get(index).map(|&(_, id)| id));
+        let survivor = self.kept_node.or(versions.get(index).map(|&(_, id)| id));
         Ok(RecoveryPlan {
             name,
             range: None,
-            survivor: survivor.unwrap_or(self.status.me),
+            kept_node: survivor.unwrap_or(self.status.me),
         })
     }
 
     fn plan_from_replicas(&self, range: &'a RangeView) -> Result<RecoveryPlan<'a>, CliError> {
         let title = self.ranges.title(range.name);
-        let plan = |survivor| RecoveryPlan {
+        let plan = |kept_node| RecoveryPlan {
             name: range.name,
             range: Some(range),
-            survivor,
+            kept_node,
         };
         let remedy = format!(
             "inspect the replicas: trilith cluster ranges {} --at {}",
@@ -261,12 +265,12 @@ impl<'a> Planner<'a> {
             .filter(|(_, replica)| !replica.is_void())
             .map(|(id, replica)| (*id, (replica.commit, replica.last)))
             .collect();
-        if let Some(survivor) = self.survivor {
-            if usable.contains_key(&survivor) {
-                return Ok(plan(survivor));
+        if let Some(kept_node) = self.kept_node {
+            if usable.contains_key(&kept_node) {
+                return Ok(plan(kept_node));
             }
             return Err(CliError::failed(
-                format!("cannot recover {title} from node {survivor}: it has no usable replica"),
+                format!("cannot recover {title} from node {kept_node}: it has no usable replica"),
                 remedy,
             ));
         }
@@ -275,7 +279,7 @@ impl<'a> Planner<'a> {
         let max_of = |field: fn(&(u64, u64)) -> u64| usable.values().map(field).max().unwrap_or(0);
         let best = (max_of(|replica| replica.0), max_of(|replica| replica.1));
         match usable.iter().find(|(_, replica)| **replica == best) {
-            Some((&survivor, _)) => Ok(plan(survivor)),
+            Some((&kept_node, _)) => Ok(plan(kept_node)),
             None if usable.is_empty() => Err(CliError::failed(
                 format!(
                     "cannot recover {title}: every reachable replica is void (waiting to be replaced by a snapshot)"
@@ -310,7 +314,7 @@ fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -
     }
     let mut ranges_per_node: SortedMap<Id, u64> = SortedMap::new();
     for plan in plans.iter().filter(|plan| plan.range.is_some()) {
-        *ranges_per_node.entry(plan.survivor).or_default() += 1;
+        *ranges_per_node.entry(plan.kept_node).or_default() += 1;
     }
     for (node, range_count) in ranges_per_node {
         text.push_str(&format!(
@@ -340,7 +344,9 @@ fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -
         text.push_str("It will be recreated from the newest cluster map on a reachable node.");
     }
     let with_replicas = plans.iter().filter_map(|plan| plan.range);
-    let electable = with_replicas.filter(|range| could_elect(range)).count();
+    let electable = with_replicas
+        .filter(|range| has_election_quorum(range))
+        .count();
     if electable > 0 {
         text.push_str(&format!(
             "\nEnough voters are available in {} to elect a leader without data loss. Wait a few seconds and \
@@ -351,10 +357,12 @@ fn describe_loss(plans: &[RecoveryPlan<'_>], ranges: &Ranges, status: &Status) -
     text
 }
 
-fn could_elect(range: &RangeView) -> bool {
+fn has_election_quorum(range: &RangeView) -> bool {
     range.best_replica().is_some_and(|best| {
         let quorum = best.quorum.validate();
-        quorum.is_ok_and(|quorum| range.available_voters().len() >= usize::from(quorum.elect()))
+        quorum.is_ok_and(|quorum| {
+            range.available_voters().len() >= usize::from(quorum.election_quorum())
+        })
     })
 }
 
@@ -374,7 +382,7 @@ mod tests {
             range,
             keep: None,
             yes,
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
         })
     }
 
@@ -442,7 +450,7 @@ mod tests {
             range: RANGE_1,
             keep: Some(NODES[0].to_string()),
             yes: true,
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
         };
         recover(&args).unwrap();
         assert_eq!(cluster.commands(), ["0: RING RECOVER 1"]);

@@ -28,7 +28,7 @@ pub struct RemoveArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub struct RemoveArgs {
 }
 
 pub fn remove(args: &RemoveArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let at = &cluster.address;
     let report = ClusterReport::query(&cluster)?;
     let id = resolve(&args.node, &report.status.members, at)?;
@@ -111,7 +111,7 @@ impl<'a> RemovalImpact<'a> {
             impact.replica_count += 1;
             let mut others = range.available_voters();
             others.remove(&id);
-            let election_quorum = best.quorum.validate().map_or(1, Quorum::elect);
+            let election_quorum = best.quorum.validate().map_or(1, Quorum::election_quorum);
             if !best.voters.contains(&id) || others.len() >= usize::from(election_quorum) {
                 continue;
             }
@@ -172,7 +172,7 @@ mod tests {
         remove(&RemoveArgs {
             node: node.into(),
             yes,
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
             wait: WaitArgs::default(),
         })
     }

@@ -22,14 +22,16 @@ impl ClusterReport {
         Ok(Self::new(status, replies))
     }
 
-    /// A queried node that is not a member has no regular contact with the members, and marks none as `silent`. In that
-    /// case the flags are taken from a member's reply.
+    /// Builds the report. A queried node that is not a member has no regular contact with the members, and marks none as
+    /// unreachable. In that case the `is_unreachable` flags are taken from a member's reply.
     fn new(mut status: Status, replies: SortedMap<Id, Result<Status, String>>) -> Self {
         let is_member = status.member(status.me).is_some();
         let mut statuses = replies.values().flatten();
         if !is_member && let Some(other) = statuses.find(|reply| reply.me != status.me) {
             for member in &mut status.members {
-                member.silent = other.member(member.id).is_some_and(|listed| listed.silent);
+                member.is_unreachable = other
+                    .member(member.id)
+                    .is_some_and(|listed| listed.is_unreachable);
             }
         }
         Self { status, replies }
@@ -90,7 +92,7 @@ impl ClusterReport {
 
     /// Whether a member is unreachable both from this tool and from the queried node.
     pub fn is_dead(&self, member: &Member) -> bool {
-        member.silent && self.reply(member.id).is_none()
+        member.is_unreachable && self.reply(member.id).is_none()
     }
 }
 
@@ -103,7 +105,7 @@ mod tests {
     fn reachability_is_not_taken_from_a_non_member() {
         for (is_member, dead) in [(true, 0), (false, 1)] {
             let mut report = healthy_report();
-            reply_mut(&mut report, 1).members[2].silent = true;
+            reply_mut(&mut report, 1).members[2].is_unreachable = true;
             report.replies.insert(NODES[2], Err("timed out".into()));
             (report.status.members).retain(|member| is_member || member.id != NODES[0]);
             let report = ClusterReport::new(report.status, report.replies);
@@ -112,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_two_claim_to_lead_counts_once() {
+    fn a_range_with_two_reported_leaders_counts_once() {
         let status = |me: &str, with_leader: u64| {
             let json = format!(
                 r#"{{"me":"{me}","version":7,"quorum":{{"n":3,"w":2,"r":2}},

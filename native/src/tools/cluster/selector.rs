@@ -45,7 +45,7 @@ pub fn resolve(selector: &str, members: &[Member], node_address: &str) -> Result
 
 /// Returns the error for an address that several members share, as a node and its replacement may.
 fn ambiguous_address(address: &str, members: &[&Member]) -> CliError {
-    let name = |member: &&Member| match member.silent {
+    let name = |member: &&Member| match member.is_unreachable {
         true => format!("{} (unreachable)", member.id),
         false => member.id.to_string(),
     };
@@ -104,7 +104,7 @@ mod tests {
     fn an_address_that_two_members_share_is_rejected() {
         let mut members = members();
         members[1].address = "10.0.0.1:6379".into();
-        members[1].silent = true;
+        members[1].is_unreachable = true;
         let error = resolve("10.0.0.1:6379", &members, "h:1").unwrap_err();
         assert_eq!(error.exit_code(), 2);
         assert_eq!(

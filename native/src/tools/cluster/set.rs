@@ -35,7 +35,7 @@ pub struct SetArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// Whether to wait.
     #[command(flatten)]
@@ -46,7 +46,7 @@ pub struct SetArgs {
 pub fn set(args: &SetArgs) -> Result<Output, CliError> {
     set_with(args, |summary, is_less_durable| {
         // With `--json`, the guarantees are part of the output.
-        if !args.at.json {
+        if !args.connect.json {
             notice::print(summary);
         }
         if is_less_durable && !args.yes {
@@ -59,7 +59,7 @@ pub fn set(args: &SetArgs) -> Result<Output, CliError> {
 
 /// Like [`set`], but first calls `notify` with the guarantees of the new quorums, and whether they weaken durability.
 fn set_with(args: &SetArgs, notify: impl FnOnce(&str, bool)) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let status = cluster.status()?;
     if let (Some(delay), [None, None, None]) = (args.replace_after, [args.n, args.w, args.r]) {
         return replace_after::set(&cluster, &status, delay);
@@ -126,7 +126,7 @@ mod tests {
             r: None,
             replace_after: None,
             yes: false,
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
             wait: WaitArgs::default(),
         }
     }
@@ -170,8 +170,8 @@ mod tests {
         assert_contains(tolerance, "a failover can lose acknowledged writes");
         let rate_args = RateArgs {
             bytes_per_second: None,
-            at_once: Some(9),
-            at: cluster.connect_args(),
+            concurrency: Some(9),
+            connect: cluster.connect_args(),
         };
         rate(&rate_args).unwrap();
         assert_eq!(cluster.commands()[1..], ["0: RING MOVING RATE 67108864 9"]);

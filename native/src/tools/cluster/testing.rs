@@ -57,7 +57,7 @@ pub fn member(id: u64, address: &str) -> Member {
         zone: String::new(),
         weight: 1,
         state: "active".into(),
-        silent: false,
+        is_unreachable: false,
         condition: None,
         on_probation: false,
         leaders: 0,
@@ -72,7 +72,7 @@ fn ready_status(node: usize, members: Vec<Member>) -> Status {
         version: 7,
         mode: Default::default(),
         quorum: QUORUM,
-        moving: REBALANCE_SETTINGS,
+        rebalancing: REBALANCE_SETTINGS,
         members,
         progress: Progress::default(),
         replace_after_s: Some(0),
@@ -119,7 +119,7 @@ pub fn reply_mut(report: &mut ClusterReport, index: usize) -> &mut Status {
 /// Makes a member unreachable.
 pub fn kill(report: &mut ClusterReport, index: usize) {
     let member = &mut report.status.members[index];
-    member.silent = true;
+    member.is_unreachable = true;
     report.replies.insert(member.id, Err("timed out".into()));
 }
 
@@ -356,7 +356,7 @@ impl State {
         });
         Status {
             version: self.version,
-            moving: self.rebalancing,
+            rebalancing: self.rebalancing,
             progress: Progress {
                 with_leader: led_ranges,
                 in_place: led_ranges - moving,

@@ -30,12 +30,12 @@ pub struct TransferArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 }
 
 /// Transfers the leadership of a range to another voter.
 pub fn transfer(args: &TransferArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let status = cluster.status()?;
     let ranges = Ranges::query(&cluster, &status);
     let title = ranges.title(args.range);
@@ -128,7 +128,7 @@ mod tests {
         transfer(&TransferArgs {
             range: RangeName(range),
             to: to.map(Into::into),
-            at: cluster.connect_args(),
+            connect: cluster.connect_args(),
         })
     }
 

@@ -53,7 +53,7 @@ pub fn await_convergence(
                     return Ok(Some(report));
                 }
                 // The queried node may be the last to receive the map that resumes rebalancing.
-                if is_new(report.status.version) && !done && report.status.moving.paused {
+                if is_new(report.status.version) && !done && report.status.rebalancing.paused {
                     return Err(paused_error(cluster, &report));
                 }
             }

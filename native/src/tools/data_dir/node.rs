@@ -48,7 +48,7 @@ pub async fn open_in(
 /// Converts a failure to open the store. The hints mention no flags, because these differ between tools.
 fn open_error(error: &trilith::Error, path: &Path) -> CliError {
     let failure = Failure::from_open(error, path);
-    // The server's hints for these two errors mention its `--data` flag.
+    // Replace the server's hints for these two errors, which mention its `--data` flag.
     let hint = match error.kind() {
         ErrorKind::Locked => "stop that process, or specify another directory",
         ErrorKind::Invalid => "check that this is the data directory of a Trilith node",

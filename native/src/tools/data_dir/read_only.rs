@@ -51,7 +51,7 @@ impl ReadOnlyDir {
         let mode = trilith_cluster::ring::Mode::default();
         match &self.scratch {
             Some(scratch) => {
-                let storage = FileStorage::over(&self.path, &scratch.path);
+                let storage = FileStorage::copy_on_write(&self.path, &scratch.path);
                 node::open_in(storage, &self.path, memory, mode).await
             }
             None => node::open(&self.path, memory, mode).await,

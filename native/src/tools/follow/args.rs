@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 
-use crate::tools::client::Peer;
+use crate::tools::client::ServerKind;
 
 /// Replicate from a running Redis, Valkey or Trilith server, and take over from it on request.
 #[derive(Clone, Debug, clap::Args)]
@@ -83,7 +83,7 @@ fn parse_source(url: &str) -> Result<String, &'static str> {
         None => url,
         Some(("redis" | "valkey", rest)) => rest,
         Some(("rediss" | "valkeys", rest)) => {
-            Peer::Source.trusted_file().ok_or(
+            ServerKind::Source.trusted_file().ok_or(
                 "TLS requires TRILITH_SOURCE_TLS_CA, the path of a PEM file with the trusted CA certificates, or \
                  TRILITH_SOURCE_TLS_PIN, that of the source's own certificate",
             )?;

@@ -1,5 +1,5 @@
 //! Applies the writes of the replication stream, and detects those whose effect is uncertain. Their keys are *stale*, and
-//! are copied again at the end of the round.
+//! are copied again at the end of the batch.
 //!
 //! | A write is uncertain if it | Reason |
 //! |---|---|
@@ -107,7 +107,7 @@ impl ChangeApplier {
     }
 
     /// Applies the queued writes and copies the stale keys, which brings the target up to `offset`.
-    pub fn end_round(&mut self, offset: u64, copier: &mut Copier<'_>) -> FollowResult<()> {
+    pub fn finish_batch(&mut self, offset: u64, copier: &mut Copier<'_>) -> FollowResult<()> {
         self.apply(copier)?;
         self.copied_at.retain(|_, offsets| *offsets.end() > offset);
         for copied in copier.copy(std::mem::take(&mut self.stale))? {

@@ -196,7 +196,7 @@ impl<'a> Copier<'a> {
             }
         }
         self.flush()?;
-        self.run.output.copied += copied.len() as u64;
+        self.run.output.copied_keys += copied.len() as u64;
         Ok(copied)
     }
 

@@ -24,8 +24,8 @@ impl FailoverGuard {
     }
 
     /// Updates the guard from the source's INFO, and warns once about a stuck failover.
-    pub fn observe(&mut self, info: &Info, output: &mut Output) {
-        // A source that is shutting down waits for exact acknowledgements. They are also safe if it lacks FAILOVER.
+    pub fn update(&mut self, info: &Info, output: &mut Output) {
+        // Acknowledge exact offsets if the source is shutting down, as it waits for them, or if it has no FAILOVER command.
         self.acks_exact_offset = match field(info, "master_failover_state") {
             Some(state) => state == "no-failover" && info.contains_key("shutdown_in_milliseconds"),
             None => true,

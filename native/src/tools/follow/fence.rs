@@ -99,7 +99,7 @@ impl Fence {
         Ok(*is_up)
     }
 
-    /// Removes the record, so that nothing lifts the fence any more.
+    /// Removes the file with the setting's previous value, so that nothing lifts the fence any more.
     pub fn remove_record(&self) -> Result<(), CliError> {
         self.directory.remove(RECORD_FILE)
     }

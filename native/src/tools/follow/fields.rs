@@ -13,8 +13,8 @@ const MAX_COUNTERS: usize = 1 << 20;
 #[derive(Default)]
 pub struct FieldExpiryTracker {
     hasher: RandomState,
-    /// Two generations of the fields that HINCRBY incremented from zero. If such a field had merely expired early on the
-    /// target, the source will either delete it or renew its expiry time. Only after a renewal does the wrong count matter.
+    /// Hashes of the fields that HINCRBY incremented from zero, in two generations. Such a field may have expired early on
+    /// the target, so that its count is wrong. That matters only if the source renews its expiry time instead of deleting it.
     counters: [HashSet<u64>; 2],
 }
 

@@ -65,7 +65,7 @@ pub(crate) struct FollowRun {
     state_file: StateFile,
     output: Output,
     fence: Fence,
-    /// Whether the target's keys are known to be copies, which a full copy may remove.
+    /// Whether the target's keys are known to have come from the source, so that a full copy may remove them.
     owns_target: bool,
     /// Whether a full copy may also remove the target's function libraries, because the target had none of its own.
     owns_libraries: bool,
@@ -107,7 +107,7 @@ pub fn follow(args: &FollowArgs) -> Result<(), CliError> {
 /// Follows until the takeover, and reconnects after failures.
 fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
     if run.state_file.state.summary.is_some() {
-        // The fence of a complete takeover stays, even if its process was killed before it removed the record.
+        // A completed takeover keeps its fence. Remove the undo record, in case the process was killed before it did so.
         run.fence.remove_record()?;
         if !run.args.allow_flush {
             let FollowArgs { at, source, .. } = &run.args;
@@ -116,7 +116,7 @@ fn run_sessions(run: &mut FollowRun) -> Result<Summary, CliError> {
                 "use --allow-flush to delete the target's data and start over",
             ));
         }
-        // A process that waits for this one must not mistake the summary for that of its own takeover.
+        // Clear the old summary, or a process that requests a takeover from this one would mistake it for the result.
         run.state_file.reset()?;
     }
     loop {

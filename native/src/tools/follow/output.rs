@@ -39,7 +39,7 @@ pub struct Output {
     /// The number of commands applied to the target.
     pub commands: u64,
     /// The number of keys copied individually with DUMP.
-    pub copied: u64,
+    pub copied_keys: u64,
 }
 
 impl Output {
@@ -48,7 +48,7 @@ impl Output {
             is_json,
             last_progress: None,
             commands: 0,
-            copied: 0,
+            copied_keys: 0,
         }
     }
 
@@ -87,7 +87,7 @@ impl Output {
 
     /// Reports the replication lag: the time that a write on the source takes to reach the target.
     pub fn lag(&mut self, phase: &'static str, lag: Duration) {
-        let (lag_ms, commands, copied) = (lag.as_millis() as u64, self.commands, self.copied);
+        let (lag_ms, commands, copied) = (lag.as_millis() as u64, self.commands, self.copied_keys);
         let text = format!(
             "lag {lag_ms} ms; {} applied, {} copied with DUMP",
             count(commands, "command"),

@@ -12,19 +12,19 @@ use super::source::bulk_strings;
 use super::spool::Spool;
 use super::{FollowError, FollowResult};
 use crate::resp::read_reply;
-use crate::tools::client::connection::{Connection, unexpected};
+use crate::tools::client::connection::{Connection, protocol_error};
 
-/// The number of bytes that one round reads from the spool.
-const ROUND_BYTES: usize = 256 << 10;
-/// How long a round waits for its first byte.
-const ROUND_TIMEOUT: Duration = Duration::from_millis(5);
+/// The number of bytes that one call of `messages` reads from the spool.
+const READ_BYTES: usize = 256 << 10;
+/// How long a call of `messages` waits for its first byte.
+const POLL_TIMEOUT: Duration = Duration::from_millis(5);
 const ACK_INTERVAL: Duration = Duration::from_millis(200);
 /// A healthy source is never silent for this long: a primary pings its replicas every 10 s, and each barrier produces an
 /// event.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The additional state of a PSYNC connection.
-pub struct Replication {
+pub struct PsyncState {
     /// Receives the initial snapshot, if the source sends one.
     pub snapshot: Option<Spool>,
     /// The offset to acknowledge.
@@ -39,7 +39,7 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    pub fn start(connection: Connection, spool: Spool, replication: Option<Replication>) -> Self {
+    pub fn start(connection: Connection, spool: Spool, replication: Option<PsyncState>) -> Self {
         let writer = spool.clone();
         std::thread::spawn(move || {
             if let Err(error) = receive(connection, &writer, replication) {
@@ -68,16 +68,16 @@ impl Receiver {
 
     fn try_messages(&mut self) -> io::Result<Vec<(Vec<Bytes>, u64)>> {
         // An incomplete message is parsed from its start each time, so the read size grows with it.
-        let max_bytes = ROUND_BYTES.max(self.input.len());
-        let bytes = self.spool.read(max_bytes, ROUND_TIMEOUT)?;
+        let max_bytes = READ_BYTES.max(self.input.len());
+        let bytes = self.spool.read(max_bytes, POLL_TIMEOUT)?;
         if !bytes.is_empty() {
             self.idle_since = None;
         }
         self.input.extend(bytes);
         let (mut messages, mut at) = (Vec::new(), 0);
-        while let Some((message, len)) = read_reply(&self.input[at..]).map_err(unexpected)? {
+        while let Some((message, len)) = read_reply(&self.input[at..]).map_err(protocol_error)? {
             let Reply::Array(items) = message else {
-                return Err(unexpected("expected a RESP array"));
+                return Err(protocol_error("expected a RESP array"));
             };
             messages.push((bulk_strings(items), len as u64));
             at += len;
@@ -90,7 +90,7 @@ impl Receiver {
 fn receive(
     mut connection: Connection,
     spool: &Spool,
-    mut replication: Option<Replication>,
+    mut replication: Option<PsyncState>,
 ) -> io::Result<()> {
     if let Some(replication) = &mut replication
         && let Some(snapshot) = replication.snapshot.take()
@@ -100,7 +100,7 @@ fn receive(
             snapshot.close(error);
             return Err(kind.into());
         }
-        snapshot.close(unexpected("the snapshot is truncated"));
+        snapshot.close(protocol_error("the snapshot is truncated"));
     }
     connection.link.set_read_timeout(ACK_INTERVAL)?;
     let mut next_ack = Instant::now();
@@ -108,7 +108,7 @@ fn receive(
         if let Some(replication) = &replication
             && Instant::now() >= next_ack
         {
-            // Never 0: that is the offset of a source without writes, whose FAILOVER would choose this replica.
+            // Never acknowledge 0: that is the offset of a source without writes, whose FAILOVER would choose this replica.
             let offset = replication.applied.load(Relaxed).max(1);
             connection.send(&["REPLCONF", "ACK", &offset.to_string()])?;
             next_ack = Instant::now() + ACK_INTERVAL;

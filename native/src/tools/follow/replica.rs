@@ -12,7 +12,7 @@ use trilith_redis::command::{Command, DATABASES, Parsed, Reply, parse, parse_int
 
 use super::changes::{ChangeApplier, in_database};
 use super::failover::FailoverGuard;
-use super::receiver::{Receiver, Replication};
+use super::receiver::{PsyncState, Receiver};
 use super::spool::Spool;
 use super::state::Position;
 use super::{ChangeFeed, Copier, FollowError, FollowResult, Source, snapshot, source};
@@ -76,8 +76,8 @@ pub(super) fn psync(
     })
 }
 
-/// Whether the history that the source continues contains every write that the target may have. PSYNC itself verifies only
-/// the writes before the saved position.
+/// Whether the source's current replication history contains every write that the target may have applied. PSYNC itself
+/// verifies only the writes before the saved position.
 fn covers_target(position: &Position, copier: &mut Copier<'_>) -> FollowResult<bool> {
     let state = &copier.run.state_file.state;
     let Some(saved) = &state.position else {
@@ -183,7 +183,7 @@ impl ReplicaFeed {
         copier: &Copier<'_>,
     ) -> FollowResult<Self> {
         let applied = Arc::default();
-        let replication = Replication {
+        let replication = PsyncState {
             snapshot,
             applied: Arc::clone(&applied),
         };
@@ -307,7 +307,7 @@ fn forward_function(
 impl ChangeFeed for ReplicaFeed {
     fn barrier(&mut self, copier: &mut Copier<'_>) -> FollowResult<u64> {
         let status = copier.source.status()?;
-        self.failover.observe(&status, &mut copier.run.output);
+        self.failover.update(&status, &mut copier.run.output);
         // Trilith's offset stops advancing once it has dropped its last replica, which would look like having caught up.
         let id = status.get("master_replid");
         if copier.source.is_trilith && id != Some(&self.position.replication_id) {
@@ -331,7 +331,7 @@ impl ChangeFeed for ReplicaFeed {
             self.position.offset = self.position.offset.saturating_add(bytes);
             self.process(command, copier)?;
         }
-        self.changes.end_round(self.position.offset, copier)?;
+        self.changes.finish_batch(self.position.offset, copier)?;
         self.applied
             .store(self.failover.acknowledgement(self.position.offset), Relaxed);
         copier.run.state_file.record_position(&self.position)?;

@@ -11,7 +11,7 @@ use super::copier::{Key, now_ms};
 use super::receiver::Receiver;
 use super::source::{self, bulk_strings};
 use super::{ChangeFeed, Copier, FollowError, FollowResult, Source};
-use crate::tools::client::connection::unexpected;
+use crate::tools::client::connection::protocol_error;
 use crate::tools::client::libraries;
 
 const EVENT_CHANNEL_PREFIX: &str = "__keyevent@";
@@ -39,7 +39,7 @@ impl ScanFeed {
     pub fn begin(copier: &mut Copier<'_>) -> FollowResult<Self> {
         check_notifications_enabled(copier)?;
         if !copier.run.args.skip_unsupported {
-            // Fail now rather than during the takeover.
+            // Check that the libraries are readable now, rather than fail during the takeover.
             source_libraries(copier)?;
         }
         copier.run.output.message("scanning", LIMITATIONS_NOTICE);
@@ -135,7 +135,7 @@ fn scan(source: &mut Source, cursor: &[u8]) -> FollowResult<(Bytes, Vec<Bytes>)>
     {
         return Ok((next, bulk_strings(names)));
     }
-    let error = unexpected("unexpected reply to SCAN");
+    let error = protocol_error("unexpected reply to SCAN");
     Err(FollowError::source_io(error))
 }
 

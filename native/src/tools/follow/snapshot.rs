@@ -13,7 +13,7 @@ use super::copier::{check_accepted, long_key_label, now_ms};
 use super::spool::Spool;
 use super::{Copier, FollowError, FollowResult};
 use crate::block_on;
-use crate::tools::client::connection::{Connection, unexpected};
+use crate::tools::client::connection::{Connection, protocol_error};
 use crate::tools::client::describe_io_error;
 use crate::tools::client::server_sink::{PendingBatch, ServerSink};
 
@@ -42,7 +42,7 @@ pub(super) fn read_framed(
     let digits = header.strip_prefix('$');
     let length = digits.and_then(|digits| digits.parse().ok());
     let length = length.or(delimiter.map(|_| u64::MAX));
-    let mut remaining = length.ok_or_else(|| unexpected(&header))?;
+    let mut remaining = length.ok_or_else(|| protocol_error(&header))?;
     let mut tail = Vec::new();
     // The source sends nothing after the closing delimiter until it receives an acknowledgement.
     while remaining > 0 && delimiter != Some(&tail[..]) {
@@ -128,7 +128,7 @@ impl Reader for SpoolReader {
     }
 }
 
-/// A sink that returns success before the target has replied. This is safe because loading a snapshot reads nothing.
+/// A sink that returns success before the target has replied. This is safe because loading a snapshot uses no replies.
 struct PipelinedSink<'a> {
     target: &'a mut ServerSink,
     in_flight: VecDeque<PendingBatch>,

@@ -11,7 +11,7 @@ use trilith_store::sorted::SortedMap;
 use super::copier::{Key, now_ms};
 use super::{FollowError, FollowResult, failover};
 use crate::tools::client::connection::{CONNECT_TIMEOUT, Connection, REPLY_TIMEOUT};
-use crate::tools::client::{Link, Peer};
+use crate::tools::client::{Link, ServerKind};
 
 /// Queries Trilith's replication ID and offset. The values in its INFO may lag behind what clients have read.
 const POSITION_COMMAND: [&str; 2] = ["REPLCONF", "POSITION"];
@@ -23,7 +23,7 @@ const MAX_PIPELINE_BYTES: usize = 16 << 20;
 pub type Info = SortedMap<String, String>;
 
 pub fn connect(address: &str) -> FollowResult<Connection> {
-    let link = Link::connect_to(Peer::Source, address, CONNECT_TIMEOUT, REPLY_TIMEOUT);
+    let link = Link::connect_to(ServerKind::Source, address, CONNECT_TIMEOUT, REPLY_TIMEOUT);
     let link = link.map_err(|error| FollowError::source_unreachable(address, &error))?;
     Ok(Connection::new(link))
 }

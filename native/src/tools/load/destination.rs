@@ -7,7 +7,7 @@ use trilith_cluster::ring::Mode;
 use trilith_redis::command::{Command, Reply};
 
 use super::LoadRequest;
-use crate::embedded::files::draft::Draft;
+use crate::embedded::files::staging::StagingDir;
 use crate::server::data_dir::saved_map;
 use crate::tools::client::server_sink::ServerSink;
 use crate::tools::client::{advice, describe_io_error, libraries};
@@ -44,7 +44,7 @@ impl DestinationSpec {
             let server = server.map_err(|error| unreachable_error(&self.address, &error))?;
             return Ok(Destination::Server(server));
         };
-        let staging = Draft::begin(into).map_err(CliError::from_failure)?;
+        let staging = StagingDir::begin(into).map_err(CliError::from_failure)?;
         let mode = self.mode.unwrap_or(source_mode);
         let node = node::open(&staging.path(), self.memory, mode).await?;
         Ok(Destination::Directory {
@@ -92,7 +92,7 @@ impl LibraryReport {
 pub enum Destination {
     Directory {
         /// The temporary directory, which is deleted unless it is committed.
-        staging: Draft,
+        staging: StagingDir,
         /// The single node opened in the temporary directory.
         node: NewNode<FileStorage, NativeRuntime>,
     },

@@ -36,9 +36,9 @@ pub async fn load<K: Sink>(
         ));
     }
     let reader = dir.open(object.clone()).await.map_err(fail)?;
-    if let Source::Log(_) = source {
+    if let Source::MultiPartAof(_) = source {
         let log = AofDir::open(dir, object).await.map_err(fail)?;
-        let depth = request.to.map_or(ScanDepth::Newest, |_| ScanDepth::Times);
+        let depth = request.to.map_or(ScanDepth::Newest, |_| ScanDepth::Headers);
         let inventory = {
             let bar = Bar::new("Scanning");
             let scan = log.scan(depth, request.to, |progress| bar.update(progress));

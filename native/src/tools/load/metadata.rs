@@ -57,11 +57,11 @@ impl BackupMetadata {
                 node.propose(Proposal::Quorum(valid)).await?;
                 messages.push(format!("Applied: {quorum}."));
             }
-            if let Some(moving) = self.manifest.moving {
+            if let Some(moving) = self.manifest.rebalancing {
                 let rate = MoveSettings {
                     paused: false,
                     bytes_per_second: moving.bytes_per_second,
-                    at_once: moving.concurrency,
+                    max_concurrent: moving.concurrency,
                 };
                 node.propose(Proposal::MoveSettings(rate)).await?;
             }
@@ -134,12 +134,15 @@ impl BackupMetadata {
             apply(&seed, &["RING", "QUORUM", &n, &w, &r], quorum.to_string());
         }
         let default_rate = MoveSettings::default();
-        let has_default_rate = status.moving.bytes_per_second == default_rate.bytes_per_second
-            && status.moving.concurrency == default_rate.at_once;
-        if let Some(moving) = self.manifest.moving
+        let has_default_rate = status.rebalancing.bytes_per_second == default_rate.bytes_per_second
+            && status.rebalancing.concurrency == default_rate.max_concurrent;
+        if let Some(moving) = self.manifest.rebalancing
             && (overwrite || has_default_rate)
             && (moving.bytes_per_second, moving.concurrency)
-                != (status.moving.bytes_per_second, status.moving.concurrency)
+                != (
+                    status.rebalancing.bytes_per_second,
+                    status.rebalancing.concurrency,
+                )
         {
             let bytes = moving.bytes_per_second.to_string();
             let concurrency = moving.concurrency.to_string();

@@ -36,10 +36,10 @@ struct FileTimes {
 
 /// The source with the newer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Newer {
-    Log,
+enum NewerSource {
+    Aof,
     Snapshot,
-    Unclear,
+    Unknown,
 }
 
 impl Source {
@@ -64,9 +64,9 @@ impl Source {
         }
         match compare(&first, &snapshot) {
             // An invalid file is reported when it is loaded.
-            Newer::Log => Ok(first),
-            Newer::Snapshot => Ok(snapshot),
-            Newer::Unclear => Err(CliError::failed(
+            NewerSource::Aof => Ok(first),
+            NewerSource::Snapshot => Ok(snapshot),
+            NewerSource::Unknown => Err(CliError::failed(
                 format!(
                     "{} contains both an AOF ({}) and an RDB snapshot ({}); cannot determine which is newer",
                     path.display(),
@@ -79,9 +79,9 @@ impl Source {
     }
 }
 
-fn compare(log: &Source, snapshot: &Source) -> Newer {
+fn compare(log: &Source, snapshot: &Source) -> NewerSource {
     let Some(snapshot_time) = block_on(read_snapshot_time(snapshot)) else {
-        return Newer::Log;
+        return NewerSource::Aof;
     };
     let aof_time = block_on(read_aof_time(log)).ok().flatten();
     if let Some(aof_time) = aof_time
@@ -89,42 +89,42 @@ fn compare(log: &Source, snapshot: &Source) -> Newer {
         && snapshot_time.is_trilith
     {
         return match aof_time.seconds >= snapshot_time.seconds {
-            true => Newer::Log,
-            false => Newer::Snapshot,
+            true => NewerSource::Aof,
+            false => NewerSource::Snapshot,
         };
     }
-    let Some((log_times, snapshot_times)) = log_times(log).zip(file_times(snapshot.path())) else {
-        return Newer::Log;
+    let Some((log_times, snapshot_times)) = aof_times(log).zip(file_times(snapshot.path())) else {
+        return NewerSource::Aof;
     };
     let has_later_write = aof_time.is_some_and(|time| time.seconds > snapshot_time.seconds);
     match compare_file_times(snapshot_time.seconds, snapshot_times, log_times) {
-        Newer::Unclear if has_later_write => Newer::Log,
+        NewerSource::Unknown if has_later_write => NewerSource::Aof,
         newer => newer,
     }
 }
 
 /// Compares a snapshot created in the second `snapshot_secs` with an AOF, by their file times.
-fn compare_file_times(snapshot_secs: u64, snapshot: FileTimes, log: FileTimes) -> Newer {
+fn compare_file_times(snapshot_secs: u64, snapshot: FileTimes, log: FileTimes) -> NewerSource {
     // Copying can only make a file's modification time later.
     if unix_seconds(log.modified) < snapshot_secs {
-        return Newer::Snapshot;
+        return NewerSource::Snapshot;
     }
     // The modification time is reliable if the file existed before the snapshot, or was copied with its times preserved.
     let is_reliable = log
         .created
         .is_none_or(|created| unix_seconds(created) < snapshot_secs || log.modified < created);
     if !is_reliable {
-        return Newer::Unclear;
+        return NewerSource::Unknown;
     }
     let snapshot_start = snapshot.created.filter(|&created| {
         let created = unix_seconds(created);
         created == snapshot_secs || created + 1 == snapshot_secs
     });
     match snapshot_start {
-        Some(snapshot_start) if log.modified < snapshot_start => Newer::Snapshot,
-        Some(_) => Newer::Log,
-        None if unix_seconds(log.modified) > snapshot_secs => Newer::Log,
-        None => Newer::Unclear,
+        Some(snapshot_start) if log.modified < snapshot_start => NewerSource::Snapshot,
+        Some(_) => NewerSource::Aof,
+        None if unix_seconds(log.modified) > snapshot_secs => NewerSource::Aof,
+        None => NewerSource::Unknown,
     }
 }
 
@@ -142,9 +142,9 @@ fn file_times(path: &Path) -> Option<FileTimes> {
 }
 
 /// Returns the times of the most recently modified file of an AOF.
-fn log_times(log: &Source) -> Option<FileTimes> {
+fn aof_times(log: &Source) -> Option<FileTimes> {
     let files: Vec<PathBuf> = match log {
-        Source::Log(path) => {
+        Source::MultiPartAof(path) => {
             let manifest = Manifest::decode(&fs::read(path).ok()?).ok()?;
             let newest = manifest.newest_chain();
             let files = newest.files().map(|file| path.with_file_name(&file.name));
@@ -181,7 +181,7 @@ async fn read_aof_time(log: &Source) -> Result<Option<RecordedTime>> {
     let fail =
         |error: CliError| Error::new(ErrorKind::Failed, "opening the AOF", error.to_string());
     let (dir, object) = log.open().map_err(fail)?;
-    let summaries = if let Source::Log(_) = log {
+    let summaries = if let Source::MultiPartAof(_) = log {
         let log = AofDir::open(dir, object).await?;
         let inventory = log.scan(ScanDepth::Newest, None, |_| {}).await?;
         let files = inventory.files.into_iter();
@@ -221,23 +221,23 @@ mod tests {
         let snapshot = times(100_300, 100_200);
         for (log, expected) in [
             // The AOF was disabled long before the snapshot, or just before it.
-            (times(90_000, 50_000), Newer::Snapshot),
-            (times(100_100, 50_000), Newer::Snapshot),
+            (times(90_000, 50_000), NewerSource::Snapshot),
+            (times(100_100, 50_000), NewerSource::Snapshot),
             // The AOF was written during the snapshot, or after it.
-            (times(100_250, 50_000), Newer::Log),
-            (times(200_000, 50_000), Newer::Log),
+            (times(100_250, 50_000), NewerSource::Aof),
+            (times(200_000, 50_000), NewerSource::Aof),
             // The AOF was copied with its times preserved, or without.
-            (times(100_250, 300_000), Newer::Log),
-            (times(300_000, 300_000), Newer::Unclear),
+            (times(100_250, 300_000), NewerSource::Aof),
+            (times(300_000, 300_000), NewerSource::Unknown),
         ] {
             assert_eq!(compare_file_times(100, snapshot, log), expected, "{log:?}");
         }
         // The snapshot was copied, so only its `ctime` second is known.
         let copied = times(300_000, 300_000);
         for (log, expected) in [
-            (times(99_999, 50_000), Newer::Snapshot),
-            (times(100_500, 50_000), Newer::Unclear),
-            (times(101_000, 50_000), Newer::Log),
+            (times(99_999, 50_000), NewerSource::Snapshot),
+            (times(100_500, 50_000), NewerSource::Unknown),
+            (times(101_000, 50_000), NewerSource::Aof),
         ] {
             assert_eq!(compare_file_times(100, copied, log), expected, "{log:?}");
         }

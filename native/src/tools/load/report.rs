@@ -134,7 +134,7 @@ fn note_cell(file: &FileReport) -> Cell {
     if let Some(torn) = file.torn {
         let text = format!(
             "{} at byte {}: ignored the last {} bytes",
-            torn.tear.describe(),
+            torn.kind.describe(),
             torn.offset,
             torn.bytes
         );
@@ -160,7 +160,7 @@ pub fn report_json(source: &Source, mode: Mode, report: &Report, keys: u64) -> V
             "torn": file.torn.map(|torn| json!({
                 "offset": torn.offset,
                 "bytes": torn.bytes,
-                "why": torn.tear.name(),
+                "why": torn.kind.name(),
             })),
             "cut": file.cutoff,
         })

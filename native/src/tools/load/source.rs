@@ -23,7 +23,7 @@ const MANIFEST_SUFFIX: &str = ".manifest";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     /// A multi-part AOF, identified by the path of its manifest.
-    Log(PathBuf),
+    MultiPartAof(PathBuf),
     /// An RDB snapshot.
     Rdb(PathBuf),
     /// A single-file AOF.
@@ -36,7 +36,9 @@ impl Source {
     /// The path of the manifest, file or backup directory.
     pub fn path(&self) -> &Path {
         match self {
-            Self::Log(path) | Self::Rdb(path) | Self::Aof(path) | Self::Backup(path) => path,
+            Self::MultiPartAof(path) | Self::Rdb(path) | Self::Aof(path) | Self::Backup(path) => {
+                path
+            }
         }
     }
 
@@ -62,7 +64,7 @@ impl Source {
         }
         let (dir, object) = self.open().ok()?;
         match self {
-            Self::Log(_) => AofDir::open(dir, object).await.ok()?.mode().await,
+            Self::MultiPartAof(_) => AofDir::open(dir, object).await.ok()?.mode().await,
             _ => detect_mode(&dir, vec![object]).await,
         }
     }
@@ -95,7 +97,7 @@ impl Source {
             for path in list_files(&path.join(dir)) {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 if name.ends_with(MANIFEST_SUFFIX) {
-                    logs.push(Self::Log(path));
+                    logs.push(Self::MultiPartAof(path));
                 } else if name.ends_with(".rdb") && !name.contains(".base.") {
                     files.push(Self::Rdb(path));
                 } else if name == "appendonly.aof" {
@@ -110,7 +112,7 @@ impl Source {
     fn from_file(path: &Path) -> Result<Self, CliError> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if name.ends_with(MANIFEST_SUFFIX) {
-            return Ok(Self::Log(path.to_owned()));
+            return Ok(Self::MultiPartAof(path.to_owned()));
         }
         let mut magic = Vec::new();
         let read = fs::File::open(path).and_then(|file| file.take(5).read_to_end(&mut magic));

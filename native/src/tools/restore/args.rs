@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::server::process::timestamp::parse_time;
-use crate::tools::args::{LoadingArgs, MetadataArgs, SERVER_FLAGS};
+use crate::tools::args::{LoadArgs, MetadataArgs, SERVER_FLAGS};
 
 const AFTER_HELP: &str = "\
     When several data directories are given, each range is restored from its most complete\n\
@@ -53,11 +53,11 @@ pub struct RestoreArgs {
 
     /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
-    pub carried: MetadataArgs,
+    pub metadata: MetadataArgs,
 
     /// Options shared by `restore` and `import`.
     #[command(flatten)]
-    pub loading: LoadingArgs,
+    pub load: LoadArgs,
 }
 
 impl RestoreArgs {

@@ -22,13 +22,13 @@ pub use args::RestoreArgs;
 pub fn restore(args: &RestoreArgs) -> Result<(), CliError> {
     let request = LoadRequest {
         to: args.to,
-        skip_unsupported: args.loading.skip_unsupported,
+        skip_unsupported: args.load.skip_unsupported,
     };
     let spec = DestinationSpec {
         into: args.into.clone(),
         address: args.address(),
-        memory: args.loading.memory,
-        mode: args.loading.mode,
+        memory: args.load.memory,
+        mode: args.load.mode,
     };
     let is_partial = |dir: &Path| args.partial && Provenance::read(dir).node_count() > 1;
     let text = match &cluster::data_directories(&args.from)[..] {
@@ -37,10 +37,10 @@ pub fn restore(args: &RestoreArgs) -> Result<(), CliError> {
                 from: dir,
                 request,
                 destination: spec,
-                metadata_args: args.carried,
+                metadata_args: args.metadata,
                 may_flush: false,
                 must_be_empty: true,
-                as_json: args.loading.json,
+                as_json: args.load.json,
             };
             block_on(job.run())?
         }
@@ -69,7 +69,7 @@ async fn restore_cluster(
     plan.messages.extend(destination.mode_message());
     plan.messages.append(&mut installed.messages);
     let (report, keys) = destination.finish(loaded).await?;
-    let text = match args.loading.json {
+    let text = match args.load.json {
         true => cluster::json(&plan, &report, keys).to_string(),
         false => cluster::text(&plan, &report, keys, &spec.describe()),
     };

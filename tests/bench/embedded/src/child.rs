@@ -10,8 +10,8 @@ use trilith_server::tools::bench::command::clear_dir;
 use trilith_server::tools::bench::driver::{RunLimits, Session, Settings};
 use trilith_server::tools::bench::{PhaseReport, Target, TargetOptions, Workload};
 
-use crate::describe;
 use crate::engines::Engine;
+use crate::error_text;
 
 /// The configuration that a child process reads from its first line of input.
 #[derive(Clone, Serialize, Deserialize)]
@@ -60,14 +60,14 @@ impl EngineProcess {
     pub fn run(&mut self, workload: Workload, limits: RunLimits) -> Result<PhaseReport, String> {
         self.send(&Request { workload, limits })?;
         let mut line = String::new();
-        self.replies.read_line(&mut line).map_err(describe)?;
+        self.replies.read_line(&mut line).map_err(error_text)?;
         let reply: Result<PhaseReport, String> = serde_json::from_str(&line)
             .map_err(|error| format!("{} died in {workload}: {error}", self.engine))?;
         reply.map_err(|error| format!("{} in {workload}: {error}", self.engine))
     }
 
     fn send(&mut self, message: &impl Serialize) -> Result<(), String> {
-        let line = serde_json::to_string(message).map_err(describe)?;
+        let line = serde_json::to_string(message).map_err(error_text)?;
         let requests = self
             .requests
             .as_mut()
@@ -86,46 +86,49 @@ impl Drop for EngineProcess {
 
 pub fn serve() -> Result<(), String> {
     let mut lines = std::io::stdin().lines();
-    let first = lines.next().ok_or("there is no setup")?.map_err(describe)?;
-    let setup: Setup = serde_json::from_str(&first).map_err(describe)?;
+    let first = lines
+        .next()
+        .ok_or("there is no setup")?
+        .map_err(error_text)?;
+    let setup: Setup = serde_json::from_str(&first).map_err(error_text)?;
     let session = Session::new(setup.settings.clone())?;
-    let mut store = Store {
+    let mut store = EngineRunner {
         setup: &setup,
         session: &session,
         target: None,
-        filled: false,
+        is_filled: false,
     };
     for line in lines {
-        let line = line.map_err(describe)?;
-        let request: Request = serde_json::from_str(&line).map_err(describe)?;
+        let line = line.map_err(error_text)?;
+        let request: Request = serde_json::from_str(&line).map_err(error_text)?;
         let reply = store.handle(&request);
-        let reply = serde_json::to_string(&reply).map_err(describe)?;
+        let reply = serde_json::to_string(&reply).map_err(error_text)?;
         println!("{reply}");
     }
     Ok(())
 }
 
-struct Store<'a> {
+struct EngineRunner<'a> {
     setup: &'a Setup,
     session: &'a Session,
     target: Option<Box<dyn Target>>,
-    filled: bool,
+    is_filled: bool,
 }
 
-impl Store<'_> {
+impl EngineRunner<'_> {
     fn handle(&mut self, request: &Request) -> Result<PhaseReport, String> {
         // An engine that cannot read needs no prefill.
-        if !request.workload.fills() && !self.filled && self.setup.engine.can_read() {
+        if !request.workload.is_fill() && !self.is_filled && self.setup.engine.can_read() {
             self.run(Workload::FillRandom, &request.limits)?;
         }
         let report = self.run(request.workload, &request.limits)?;
-        self.filled = request.workload != Workload::DeleteRandom;
+        self.is_filled = request.workload != Workload::DeleteRandom;
         Ok(report)
     }
 
     fn run(&mut self, workload: Workload, limits: &RunLimits) -> Result<PhaseReport, String> {
         let directory: &Path = &self.setup.directory;
-        if workload.fills() || self.target.is_none() {
+        if workload.is_fill() || self.target.is_none() {
             self.target = None;
             clear_dir(directory)?;
         }

@@ -59,7 +59,7 @@ pub struct CompareArgs {
     pub json: bool,
 }
 
-/// The median phase of each engine and workload.
+/// The report of the median run, by workload index and engine index.
 type Medians = BTreeMap<(usize, usize), PhaseReport>;
 
 pub fn run(args: &CompareArgs) -> Result<(), String> {
@@ -76,12 +76,12 @@ pub fn run(args: &CompareArgs) -> Result<(), String> {
             Ok(())
         }
     });
-    remove(&directory, &args.engines);
+    remove_dirs(&directory, &args.engines);
     result
 }
 
 /// Removes the engines' directories, and their parent if it is then empty.
-fn remove(directory: &Path, engines: &[Engine]) {
+fn remove_dirs(directory: &Path, engines: &[Engine]) {
     for engine in engines {
         let _ = std::fs::remove_dir_all(directory.join(engine.to_string()));
     }
@@ -116,7 +116,7 @@ fn measure(args: &CompareArgs, directory: &Path, threads: usize) -> Result<Media
         }
         for (column, runs) in runs.into_iter().enumerate() {
             if let Some(median) = median(runs) {
-                warn_of_lost_keys(&median);
+                check_hit_count(&median);
                 medians.insert((row, column), median);
             }
         }
@@ -126,11 +126,11 @@ fn measure(args: &CompareArgs, directory: &Path, threads: usize) -> Result<Media
 }
 
 fn is_write_only(workload: Workload) -> bool {
-    workload.writes() && !workload.is_mixed()
+    workload.a() && !workload.is_mixed()
 }
 
 /// Warns if a read workload found the wrong number of keys, which invalidates its throughput.
-fn warn_of_lost_keys(report: &PhaseReport) {
+fn check_hit_count(report: &PhaseReport) {
     use Workload::{ReadHot, ReadMissing, ReadRandom, YcsbC};
     let expected = match report.workload {
         ReadRandom | ReadHot | YcsbC => report.operations,
@@ -188,7 +188,7 @@ fn print_tables(args: &CompareArgs, threads: usize, medians: &Medians) {
         let tables = current.table_write_amplification();
         let tables = tables.map_or_else(|| "-".to_owned(), |tables| format!("{tables:.2}"));
         let disk = report::format_bytes(current.disk_bytes);
-        let seconds = current.settle_seconds;
+        let seconds = current.quiesce_seconds;
         Some(format!("{total:.2} ({tables}) {disk} {seconds:.1}s"))
     });
     let title = "longest gap in ms, peak resident memory";

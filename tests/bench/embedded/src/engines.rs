@@ -20,7 +20,9 @@ pub enum Engine {
     Fjall,
     Redb,
     /// write(2) to the end of a file: the floor under every write.
-    Bare,
+    #[serde(rename = "bare")]
+    #[value(name = "bare")]
+    RawFile,
 }
 
 impl Engine {
@@ -34,12 +36,12 @@ impl Engine {
             Self::Rocksdb => Box::new(RocksDb::open(directory, options)?),
             Self::Fjall => Box::new(Fjall::open(directory, options)?),
             Self::Redb => Box::new(Redb::open(directory, options)?),
-            Self::Bare => Box::new(RawFile::open(directory, options)?),
+            Self::RawFile => Box::new(RawFile::open(directory, options)?),
         })
     }
 
     pub fn can_read(self) -> bool {
-        self != Self::Bare
+        self != Self::RawFile
     }
 }
 
@@ -50,7 +52,7 @@ impl fmt::Display for Engine {
             Self::Rocksdb => "rocksdb",
             Self::Fjall => "fjall",
             Self::Redb => "redb",
-            Self::Bare => "bare",
+            Self::RawFile => "bare",
         })
     }
 }

@@ -8,10 +8,10 @@ use std::time::Duration;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
-use crate::describe;
+use crate::error_text;
 
 const MEMTABLE_BYTES: u64 = 64 << 20;
-const MEMTABLES: u64 = 3;
+const MEMTABLE_COUNT: u64 = 3;
 
 pub struct Fjall {
     database: Database,
@@ -22,17 +22,19 @@ pub struct Fjall {
 impl Fjall {
     pub fn open(path: &Path, options: &TargetOptions) -> Result<Self, String> {
         let memtable = MEMTABLE_BYTES.min(options.memory_bytes / 8);
-        let cache = options.memory_bytes.saturating_sub(memtable * MEMTABLES);
+        let cache = options
+            .memory_bytes
+            .saturating_sub(memtable * MEMTABLE_COUNT);
         let database = Database::builder(path)
             .cache_size(cache)
             .manual_journal_persist(options.sync == Sync::No)
             .open()
-            .map_err(describe)?;
+            .map_err(error_text)?;
         let keyspace = database
             .keyspace("bench", || {
                 KeyspaceCreateOptions::default().max_memtable_size(memtable)
             })
-            .map_err(describe)?;
+            .map_err(error_text)?;
         Ok(Self {
             database,
             keyspace,
@@ -40,13 +42,13 @@ impl Fjall {
         })
     }
 
-    /// Calls fdatasync if configured, as RocksDB's sync does. Without manual persistence, each write already reaches the
-    /// kernel.
+    /// Calls fdatasync if configured, like RocksDB's `sync` option. Unless `manual_journal_persist` is set, fjall has
+    /// already passed each write to the kernel.
     fn persist(&self) -> Result<(), String> {
         if self.sync == Sync::Always {
             self.database
                 .persist(PersistMode::SyncData)
-                .map_err(describe)?;
+                .map_err(error_text)?;
         }
         Ok(())
     }
@@ -58,12 +60,12 @@ impl Target for Fjall {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.keyspace.insert(key, value).map_err(describe)?;
+        self.keyspace.insert(key, value).map_err(error_text)?;
         self.persist()
     }
 
     fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
-        let value = self.keyspace.get(key).map_err(describe)?;
+        let value = self.keyspace.get(key).map_err(error_text)?;
         if let Some(value) = &value {
             visit(value);
         }
@@ -71,7 +73,7 @@ impl Target for Fjall {
     }
 
     fn delete(&self, key: &[u8]) -> Result<(), String> {
-        self.keyspace.remove(key).map_err(describe)?;
+        self.keyspace.remove(key).map_err(error_text)?;
         self.persist()
     }
 
@@ -87,7 +89,7 @@ impl Target for Fjall {
         };
         let mut count = 0;
         for pair in pairs.take(usize::try_from(limit).unwrap_or(usize::MAX)) {
-            let (key, value) = pair.into_inner().map_err(describe)?;
+            let (key, value) = pair.into_inner().map_err(error_text)?;
             visit(&key, &value);
             count += 1;
         }
@@ -95,7 +97,9 @@ impl Target for Fjall {
     }
 
     fn quiesce(&self) -> Result<(), String> {
-        self.keyspace.rotate_memtable_and_wait().map_err(describe)?;
+        self.keyspace
+            .rotate_memtable_and_wait()
+            .map_err(error_text)?;
         // fjall does not report pending compactions, so wait until it has been idle for 20 consecutive polls.
         let mut last = (0, 0);
         let mut idle_polls = 0;

@@ -43,6 +43,6 @@ fn main() -> ExitCode {
 }
 
 /// Converts an error to the text in which targets report it.
-fn describe(error: impl std::fmt::Display) -> String {
+fn error_text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
-use crate::describe;
+use crate::error_text;
 
 pub struct RawFile {
     file: File,
@@ -20,7 +20,7 @@ impl RawFile {
             .create(true)
             .append(true)
             .open(path.join("bare.log"))
-            .map_err(describe)?;
+            .map_err(error_text)?;
         Ok(Self {
             file,
             sync: options.sync,
@@ -50,7 +50,7 @@ impl Target for RawFile {
     }
 
     fn put(&self, key: &[u8], value: &[u8]) -> Result<(), String> {
-        self.append(key, value).map_err(describe)
+        self.append(key, value).map_err(error_text)
     }
 
     fn get(&self, _: &[u8], _: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
@@ -71,6 +71,6 @@ impl Target for RawFile {
     }
 
     fn quiesce(&self) -> Result<(), String> {
-        self.file.sync_data().map_err(describe)
+        self.file.sync_data().map_err(error_text)
     }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use redb::{Database, Durability, ReadableDatabase, TableDefinition};
 use trilith_server::tools::bench::{Sync, Target, TargetOptions};
 
-use crate::describe;
+use crate::error_text;
 
 const TABLE: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("bench");
 
@@ -22,7 +22,7 @@ impl Redb {
         let database = Database::builder()
             .set_cache_size(usize::try_from(options.memory_bytes).unwrap_or(usize::MAX))
             .create(path.join("bench.redb"))
-            .map_err(describe)?;
+            .map_err(error_text)?;
         let target = Self {
             database,
             durability: if options.sync == Sync::Always {
@@ -40,15 +40,15 @@ impl Redb {
         durability: Durability,
         change: impl FnOnce(&mut redb::Table<'_, &[u8], &[u8]>) -> Result<(), redb::StorageError>,
     ) -> Result<(), String> {
-        let mut transaction = self.database.begin_write().map_err(describe)?;
-        transaction.set_durability(durability).map_err(describe)?;
-        change(&mut transaction.open_table(TABLE).map_err(describe)?).map_err(describe)?;
-        transaction.commit().map_err(describe)
+        let mut transaction = self.database.begin_write().map_err(error_text)?;
+        transaction.set_durability(durability).map_err(error_text)?;
+        change(&mut transaction.open_table(TABLE).map_err(error_text)?).map_err(error_text)?;
+        transaction.commit().map_err(error_text)
     }
 
     fn table(&self) -> Result<redb::ReadOnlyTable<&'static [u8], &'static [u8]>, String> {
-        let transaction = self.database.begin_read().map_err(describe)?;
-        transaction.open_table(TABLE).map_err(describe)
+        let transaction = self.database.begin_read().map_err(error_text)?;
+        transaction.open_table(TABLE).map_err(error_text)
     }
 }
 
@@ -62,7 +62,7 @@ impl Target for Redb {
     }
 
     fn get(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<bool, String> {
-        let value = self.table()?.get(key).map_err(describe)?;
+        let value = self.table()?.get(key).map_err(error_text)?;
         if let Some(value) = &value {
             visit(value.value());
         }
@@ -80,10 +80,12 @@ impl Target for Redb {
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<u64, String> {
         let table = self.table()?;
-        let pairs = table.range(from.unwrap_or_default()..).map_err(describe)?;
+        let pairs = table
+            .range(from.unwrap_or_default()..)
+            .map_err(error_text)?;
         let mut count = 0;
         for pair in pairs.take(usize::try_from(limit).unwrap_or(usize::MAX)) {
-            let (key, value) = pair.map_err(describe)?;
+            let (key, value) = pair.map_err(error_text)?;
             visit(key.value(), value.value());
             count += 1;
         }

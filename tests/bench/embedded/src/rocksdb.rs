@@ -11,15 +11,15 @@ use trilith_server::tools::bench::{Sync, Target, TargetOptions, WriteStats};
 use crate::rocksdb_ffi as ffi;
 
 const WRITE_BUFFER_BYTES: u64 = 64 << 20;
-const WRITE_BUFFERS: u64 = 3;
+const WRITE_BUFFER_COUNT: u64 = 3;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
 /// An open RocksDB and the options it was opened with.
 pub struct RocksDb {
     db: *mut ffi::Db,
     options: *mut ffi::Options,
-    read: *mut ffi::ReadOptions,
-    write: *mut ffi::WriteOptions,
+    read_options: *mut ffi::ReadOptions,
+    write_options: *mut ffi::WriteOptions,
     has_statistics: bool,
 }
 
@@ -43,13 +43,16 @@ impl RocksDb {
                 ffi::rocksdb_options_destroy(db_options);
                 return Err(error);
             }
-            let write = ffi::rocksdb_writeoptions_create();
-            ffi::rocksdb_writeoptions_set_sync(write, u8::from(options.sync == Sync::Always));
+            let write_options = ffi::rocksdb_writeoptions_create();
+            ffi::rocksdb_writeoptions_set_sync(
+                write_options,
+                u8::from(options.sync == Sync::Always),
+            );
             Ok(Self {
                 db,
                 options: db_options,
-                read: ffi::rocksdb_readoptions_create(),
-                write,
+                read_options: ffi::rocksdb_readoptions_create(),
+                write_options,
                 has_statistics: options.detailed_statistics,
             })
         }
@@ -80,7 +83,7 @@ unsafe fn make_options(options: &TargetOptions) -> *mut ffi::Options {
         .max(1 << 20);
     let cache = options
         .memory_bytes
-        .saturating_sub(write_buffer * WRITE_BUFFERS)
+        .saturating_sub(write_buffer * WRITE_BUFFER_COUNT)
         .max(8 << 20);
     // SAFETY: see `open`. The table options take ownership of the filter policy and share the cache. The DB options share
     // the rate limiter and copy the table options. Everything whose ownership is not transferred is destroyed here.
@@ -95,7 +98,7 @@ unsafe fn make_options(options: &TargetOptions) -> *mut ffi::Options {
         let db_options = ffi::rocksdb_options_create();
         ffi::rocksdb_options_set_create_if_missing(db_options, 1);
         ffi::rocksdb_options_set_write_buffer_size(db_options, write_buffer as usize);
-        ffi::rocksdb_options_set_max_write_buffer_number(db_options, WRITE_BUFFERS as i32);
+        ffi::rocksdb_options_set_max_write_buffer_number(db_options, WRITE_BUFFER_COUNT as i32);
         ffi::rocksdb_options_set_max_background_jobs(db_options, 2);
         ffi::rocksdb_options_set_compression(db_options, ffi::LZ4);
         ffi::rocksdb_options_set_block_based_table_factory(db_options, table);
@@ -137,7 +140,7 @@ impl Target for RocksDb {
         unsafe {
             ffi::rocksdb_put(
                 self.db,
-                self.write,
+                self.write_options,
                 key.as_ptr().cast(),
                 key.len(),
                 value.as_ptr().cast(),
@@ -155,7 +158,7 @@ impl Target for RocksDb {
         unsafe {
             let slice = ffi::rocksdb_get_pinned(
                 self.db,
-                self.read,
+                self.read_options,
                 key.as_ptr().cast(),
                 key.len(),
                 &mut error,
@@ -178,7 +181,7 @@ impl Target for RocksDb {
         unsafe {
             ffi::rocksdb_delete(
                 self.db,
-                self.write,
+                self.write_options,
                 key.as_ptr().cast(),
                 key.len(),
                 &mut error,
@@ -196,7 +199,7 @@ impl Target for RocksDb {
         // SAFETY: the key and value remain valid until the iterator moves, after `visit` has returned. They are read only
         // while the iterator is valid, and the iterator is destroyed once.
         unsafe {
-            let iterator = ffi::rocksdb_create_iterator(self.db, self.read);
+            let iterator = ffi::rocksdb_create_iterator(self.db, self.read_options);
             match from {
                 Some(key) => ffi::rocksdb_iter_seek(iterator, key.as_ptr().cast(), key.len()),
                 None => ffi::rocksdb_iter_seek_to_first(iterator),
@@ -273,8 +276,8 @@ impl Drop for RocksDb {
         // SAFETY: no other references to these objects remain, and the database is closed before its options are destroyed.
         unsafe {
             ffi::rocksdb_close(self.db);
-            ffi::rocksdb_readoptions_destroy(self.read);
-            ffi::rocksdb_writeoptions_destroy(self.write);
+            ffi::rocksdb_readoptions_destroy(self.read_options);
+            ffi::rocksdb_writeoptions_destroy(self.write_options);
             ffi::rocksdb_options_destroy(self.options);
         }
     }

@@ -56,7 +56,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Returns the next write to a key, whose previous write must have succeeded or failed. Its id is the key.
+    /// Returns the next write to a key, with the key number as its id. The key's previous write must have completed.
     pub fn begin_write(&mut self, key: usize) -> Request<'static> {
         self.keys[key].sent += 1;
         self.last_write(key)
@@ -87,10 +87,10 @@ impl Keys {
     /// Counts all keys, and verifies a random sample, reading through each node in turn.
     pub fn verify(&self, cluster: &Cluster, sample: usize) -> io::Result<Verification> {
         let nodes = cluster.running();
-        let mut counted = 0;
+        let mut counted_keys = 0;
         for &node in &nodes {
             match cluster.connect(node)?.call(&["DBSIZE"])? {
-                Reply::Integer(size) => counted += size,
+                Reply::Integer(size) => counted_keys += size,
                 other => return Err(io::Error::other(format!("DBSIZE: {other:?}"))),
             }
         }
@@ -107,9 +107,9 @@ impl Keys {
             }
         }
         Ok(Verification {
-            expected: self.count(),
-            counted,
-            read: sample,
+            expected_keys: self.count(),
+            counted_keys,
+            sampled_keys: sample,
             mismatches: mismatches.len(),
             examples: mismatches.into_iter().take(MAX_REPORTED).collect(),
         })
@@ -121,9 +121,9 @@ fn key_name(key: usize) -> Vec<u8> {
 }
 
 pub struct Verification {
-    expected: usize,
-    counted: i64,
-    read: usize,
+    expected_keys: usize,
+    counted_keys: i64,
+    sampled_keys: usize,
     mismatches: usize,
     examples: Vec<String>,
 }
@@ -132,9 +132,9 @@ impl Verification {
     pub fn text(&self) -> String {
         let text = format!(
             "{} of {} keys are there; of {} that were read {} are wrong",
-            format_thousands(self.counted as f64),
-            format_thousands(self.expected as f64),
-            format_thousands(self.read as f64),
+            format_thousands(self.counted_keys as f64),
+            format_thousands(self.expected_keys as f64),
+            format_thousands(self.sampled_keys as f64),
             self.mismatches
         );
         [&[text], &self.examples[..]].concat().join("\n  ")
@@ -142,9 +142,9 @@ impl Verification {
 
     pub fn json(&self) -> Value {
         json!({
-            "expected": self.expected,
-            "counted": self.counted,
-            "read": self.read,
+            "expected": self.expected_keys,
+            "counted": self.counted_keys,
+            "read": self.sampled_keys,
             "wrong": self.mismatches,
             "some_wrong": self.examples,
         })

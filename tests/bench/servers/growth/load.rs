@@ -1,4 +1,4 @@
-//! The steady load: writes to random keys. Each counts for the phase in which it was scheduled.
+//! The steady load: writes to random keys. Each write is attributed to the phase in which it was scheduled.
 
 use std::collections::HashMap;
 use std::mem::take;

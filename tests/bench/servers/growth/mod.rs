@@ -168,12 +168,12 @@ impl Scenario<'_> {
     fn run(mut self) -> io::Result<Vec<Phase>> {
         let steady_time = Duration::from_secs_f64(self.options.calm_seconds);
         sleep(steady_time.min(WARM_UP));
-        self.steady("before", steady_time);
+        self.run_steady_phase("before", steady_time);
         let extra_nodes = self.options.nodes..self.options.nodes + self.options.join;
         for node in extra_nodes.clone() {
             self.rebalance(node, "joins", Cluster::add, |replicas| replicas > 0)?;
         }
-        self.steady("between", steady_time);
+        self.run_steady_phase("between", steady_time);
         for node in extra_nodes.rev() {
             let id = self.cluster.id(node).to_owned();
             let drain = |cluster: &mut Cluster| run_cli(cluster, &["drain", &id, "--no-wait"]);
@@ -181,11 +181,11 @@ impl Scenario<'_> {
             self.cluster.stop(node)?;
             run_cli(self.cluster, &["remove", &id, "--yes"])?;
         }
-        self.steady("after", steady_time);
+        self.run_steady_phase("after", steady_time);
         Ok(self.phases)
     }
 
-    fn steady(&mut self, name: &str, time: Duration) {
+    fn run_steady_phase(&mut self, name: &str, time: Duration) {
         let seconds = time.as_secs_f64();
         self.progress
             .set_message(format!("{name}: {seconds:.0} s of load"));
@@ -239,8 +239,8 @@ impl Scenario<'_> {
     fn show_progress(&self, name: &str, sample: &ProgressSample) {
         self.progress.set_message(format!(
             "{name}: {} of 257 ranges in place, {} moving, {} MB sent, p99 {}",
-            sample.in_place,
-            sample.moving,
+            sample.placed_ranges,
+            sample.moving_ranges,
             sample.sent_bytes / 1_000_000,
             format_ms(self.stats.recent_p99_ms()),
         ));

@@ -82,8 +82,8 @@ impl Phase {
             let samples = movement.samples.iter().map(|sample| {
                 json!({
                     "seconds": sample.seconds,
-                    "in_place": sample.in_place,
-                    "moving": sample.moving,
+                    "in_place": sample.placed_ranges,
+                    "moving": sample.moving_ranges,
                     "sent_bytes": sample.sent_bytes,
                 })
             });

@@ -16,7 +16,7 @@ pub struct Workload {
     pub iteration: &'static [&'static str],
     /// Iterations that a client sends before it waits for their replies.
     pub iterations_per_batch: usize,
-    /// How many of `--keys` one item counts for, so that large items do not make a larger data set.
+    /// The weight of one item against `--keys`, so that workloads with large items get fewer of them.
     pub keys_per_item: u64,
     /// Whether a cluster accepts the commands, because none spans hash slots.
     pub is_single_slot: bool,

@@ -22,7 +22,7 @@ pub struct Connection {
     pending: VecDeque<Option<Call>>,
     /// The replies to the oldest pending request.
     replies: ReplyCounter,
-    /// When a timeout check first saw the wait for the next reply. This keeps the clock out of the round trip.
+    /// When a timeout check first found a reply outstanding. Sending and receiving thus never read the clock.
     waiting_since: Option<Instant>,
 }
 
@@ -42,13 +42,13 @@ impl Connection {
         })
     }
 
-    /// Queues the request after which the node treats the connection as cluster-aware. Its reply is discarded.
+    /// Queues CLUSTER SLOTS, after which the node treats the connection as cluster-aware. The reply is discarded.
     pub fn enqueue_handshake(&mut self) {
         self.unsent.extend(encode(&CLUSTER_SLOTS));
         self.pending.push_back(None);
     }
 
-    /// Expects a call's replies, and queues its bytes. If it has none, the caller must [`write`](Self::write) them.
+    /// Registers a call as pending, and queues its bytes. If it has no bytes, the caller must [`write`](Self::write) them.
     pub fn enqueue(&mut self, call: Call) {
         self.unsent.extend_from_slice(&call.bytes);
         self.pending.push_back(Some(call));
@@ -70,7 +70,7 @@ impl Connection {
     }
 
     /// Handles a readiness event, and moves the calls that it completes to `completed`.
-    pub fn advance(
+    pub fn handle_event(
         &mut self,
         event: &Event,
         buffer: &mut [u8],

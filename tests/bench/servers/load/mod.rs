@@ -39,7 +39,7 @@ pub struct Config {
     /// Without a limit, a request follows redirects until its timeout, and backs off if they form a loop.
     pub max_redirects: Option<u64>,
     pub pacing: Pacing,
-    /// How long a client rests after a failed request. With `None`, a failure ends the run with an error.
+    /// How long a client pauses after a failed request. With `None`, a failure ends the run with an error.
     pub error_pause: Option<Duration>,
     /// A connection fails if its next reply takes longer.
     pub timeout: Duration,
@@ -63,7 +63,7 @@ impl Default for Config {
 pub enum Pacing {
     /// Each client keeps this many requests in flight.
     Pipelined(usize),
-    /// Each client rests this long after each reply.
+    /// Each client pauses this long after each reply.
     Pause(Duration),
     /// Each client sends one request per interval. It skips those that it misses while it waits for a reply.
     Interval(Duration),

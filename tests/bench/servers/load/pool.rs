@@ -15,13 +15,13 @@ use super::{Call, Config, Request};
 
 const READ_BYTES: usize = 64 << 10;
 
-/// This many redirects of one request are a loop: more than most client libraries follow.
+/// The number of redirects at which a request is considered to be in a loop. Most client libraries give up earlier.
 pub const LOOP_REDIRECTS: u64 = 8;
 
 /// The pause in a redirect loop. Two nodes that redirect to each other may both be about to learn the new leader.
 const REDIRECT_BACKOFF: Duration = Duration::from_millis(1);
 
-/// How often the connections are checked within `Config::timeout`.
+/// The number of timeout checks per `Config::timeout` period.
 const TIMEOUT_CHECKS: u32 = 100;
 
 pub struct Pool {
@@ -34,7 +34,7 @@ pub struct Pool {
     poll: Poll,
     /// Indexed by poll token, which is `node * clients + client`.
     connections: Vec<Option<Connection>>,
-    /// The connections with queued requests. Gathering them saves system calls.
+    /// The connections with queued requests. Batching their writes saves system calls.
     unflushed: Vec<usize>,
     /// Requests in a redirect loop, and when to send them again.
     backing_off: VecDeque<(Instant, Call)>,
@@ -132,7 +132,7 @@ impl Pool {
         index
     }
 
-    /// Connects during a run. It must not wait for a reply, which would delay the other clients.
+    /// Opens a connection under load. Does not wait for the handshake's reply, which would delay the other clients.
     fn open(&self, node: usize, token: Token) -> io::Result<Connection> {
         let socket = Client::connect(self.nodes[node])?;
         let mut connection = Connection::new(socket, &self.poll, token)?;
@@ -175,7 +175,8 @@ impl Pool {
     pub fn handle(&mut self, event: &Event) {
         let index = event.token().0;
         if let Some(connection) = &mut self.connections[index]
-            && let Err(error) = connection.advance(event, &mut self.buffer, &mut self.completed)
+            && let Err(error) =
+                connection.handle_event(event, &mut self.buffer, &mut self.completed)
         {
             self.close(index, &error);
         }

@@ -8,7 +8,7 @@ use std::io;
 #[derive(Default)]
 pub struct ReplyCounter {
     /// Replies and array elements whose first line has not arrived.
-    missing: u64,
+    pending_count: u64,
     /// The remaining bytes of the current bulk string, including its CRLF.
     skip_bytes: usize,
     /// The start of a line that the last read split.
@@ -19,11 +19,11 @@ pub struct ReplyCounter {
 
 impl ReplyCounter {
     pub fn add_expected(&mut self, replies: u64) {
-        self.missing += replies;
+        self.pending_count += replies;
     }
 
     pub fn is_complete(&self) -> bool {
-        self.missing == 0 && self.skip_bytes == 0
+        self.pending_count == 0 && self.skip_bytes == 0
     }
 
     /// Consumes bytes up to the end of the expected replies, and returns the rest.
@@ -35,7 +35,7 @@ impl ReplyCounter {
             let skipped = self.skip_bytes.min(bytes.len());
             self.skip_bytes -= skipped;
             bytes = &bytes[skipped..];
-            if self.missing == 0 {
+            if self.pending_count == 0 {
                 return Ok(bytes);
             }
             let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
@@ -56,7 +56,7 @@ impl ReplyCounter {
 
     fn count_line(&mut self, line: &[u8]) -> io::Result<()> {
         let malformed = || io::Error::other(unexpected(line));
-        self.missing -= 1;
+        self.pending_count -= 1;
         match line {
             [b'+' | b':', ..] => {}
             [b'-', text @ .., b'\r', b'\n'] => {
@@ -70,7 +70,7 @@ impl ReplyCounter {
                 self.skip_bytes = parse_length(digits).ok_or_else(malformed)? as usize + 2;
             }
             [b'*', digits @ .., b'\r', b'\n'] => {
-                self.missing += u64::from(parse_length(digits).ok_or_else(malformed)?);
+                self.pending_count += u64::from(parse_length(digits).ok_or_else(malformed)?);
             }
             _ => return Err(malformed()),
         }

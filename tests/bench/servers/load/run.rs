@@ -10,7 +10,7 @@ use mio::Events;
 use super::pool::Pool;
 use super::{Call, Pacing, Source, Stats};
 
-/// An open loop sends the requests that are due about once a millisecond, to which the poller rounds this delay up.
+/// The interval at which an open-loop load sends its due requests. The poller rounds it up to about a millisecond.
 const OPEN_LOOP_TICK: Duration = Duration::from_micros(500);
 
 const MAX_EVENTS: usize = 256;
@@ -19,8 +19,8 @@ const MAX_EVENTS: usize = 256;
 pub struct Run<'a, S, F> {
     pool: &'a mut Pool,
     source: &'a mut S,
-    /// Whether to go on sending after this much time.
-    has_more: F,
+    /// Given the elapsed time, returns whether to keep sending.
+    should_continue: F,
     stats: Stats,
     /// The clients that are waiting to send, earliest first.
     timers: BinaryHeap<Reverse<(Instant, usize)>>,
@@ -32,7 +32,7 @@ pub struct Run<'a, S, F> {
 }
 
 impl<'a, S: Source, F: Fn(Duration) -> bool> Run<'a, S, F> {
-    pub fn new(pool: &'a mut Pool, source: &'a mut S, has_more: F) -> Self {
+    pub fn new(pool: &'a mut Pool, source: &'a mut S, should_continue: F) -> Self {
         let stats = Stats::default();
         let (start, clients) = (Instant::now(), pool.config.clients);
         let timers = match pool.config.pacing {
@@ -43,7 +43,7 @@ impl<'a, S: Source, F: Fn(Duration) -> bool> Run<'a, S, F> {
         Self {
             pool,
             source,
-            has_more,
+            should_continue,
             stats,
             timers: (0..timers).map(|i| Reverse((start, i % clients))).collect(),
             last_due: vec![start; clients],
@@ -83,9 +83,9 @@ impl<'a, S: Source, F: Fn(Duration) -> bool> Run<'a, S, F> {
     /// Sends a client's next request or, in an open loop, all requests that are due.
     fn wake(&mut self, client: usize, now: Instant) {
         let elapsed = now - self.start;
-        let has_more = (self.has_more)(elapsed);
+        let has_more = (self.should_continue)(elapsed);
         let Pacing::OpenLoop(per_second) = self.pool.config.pacing else {
-            // Even the shortest run has one request to report.
+            // Always send at least one request, so that even the shortest run has a result.
             if (has_more || self.sent == 0)
                 && let Some(request) = self.source.next(client)
             {

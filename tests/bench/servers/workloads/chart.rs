@@ -42,7 +42,7 @@ pub fn svg(title: &str, bars: &[(&str, f64)]) -> String {
     for (index, &(name, ratio)) in bars.iter().enumerate() {
         let y = TOP + index * ROW_HEIGHT + (ROW_HEIGHT - BAR_HEIGHT) / 2;
         let (width, baseline) = (width_of(ratio), y + BAR_HEIGHT - 2);
-        // The colour agrees with the rounded value.
+        // Ratios that round to 1.00 are not coloured as slower.
         let class = if ratio < 0.995 { "slower" } else { "faster" };
         let is_last = index + 1 == bars.len();
         let weight = if is_last { r#" class="bold""# } else { "" };

@@ -20,7 +20,7 @@ use crate::deployment::Deployment;
 use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
 use crate::load::{CONNECTIONS, MAX_ITEMS, WorkloadClients};
 use crate::metrics::{BenchOutput, format_thousands};
-use crate::programs::{Comparison, Program, Role, Selection, Setup, Topology, turn_order};
+use crate::programs::{Comparison, ComparisonArgs, Program, Role, Setup, Topology, turn_order};
 use crate::progress::Progress;
 use page_cache::PageCache;
 use report::{Report, Row, Turn};
@@ -75,7 +75,7 @@ pub struct Options {
     chart: Option<PathBuf>,
 
     #[command(flatten)]
-    selection: Selection,
+    comparison: ComparisonArgs,
 }
 
 fn workload_names() -> PossibleValuesParser {
@@ -88,7 +88,7 @@ fn workload_names() -> PossibleValuesParser {
 impl Options {
     fn setup(&self) -> Setup {
         Setup {
-            appendfsync: self.selection.appendfsync,
+            appendfsync: self.comparison.appendfsync,
             memory_mib: self.memory_mib,
             topology: match (self.standalone, self.cluster) {
                 (Some(role), _) => Topology::Standalone(role),
@@ -141,7 +141,7 @@ impl Options {
         format!(
             "{nodes}; {} keys or elements, {CONNECTIONS} connections, `appendfsync {}`; {} rounds of {} ms.",
             format_thousands(self.keys() as f64),
-            self.selection.appendfsync.name(),
+            self.comparison.appendfsync.name(),
             self.rounds,
             self.turn_ms,
         )
@@ -150,7 +150,7 @@ impl Options {
 
 pub fn run(options: &Options) -> io::Result<BenchOutput> {
     let workloads = options.workloads()?;
-    let programs = options.selection.find_programs(options.setup())?;
+    let programs = options.comparison.find_programs(options.setup())?;
     let mut report = Report {
         title: options.describe(),
         servers: Vec::from_iter(programs.iter().map(|program| program.name.clone())),

@@ -1,4 +1,4 @@
-//! Runs the client requests that need no node. Many arguments are parsed only when their command runs.
+//! Executes client requests without a running node, because many arguments are parsed only when their command runs.
 
 use std::cell::LazyCell;
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use trilith_cluster::ring::Mode;
 use trilith_frontend::{Handshake, acknowledged_offset};
 use trilith_redis::command::{
-    Command, Cursors, Parsed, Position, PubSubMessage, Reply, SCAN_ISSUERS, Session, issuer_of,
-    parse, subcommand,
+    Command, Cursors, Parsed, Position, PubSubMessage, Reply, SCAN_ISSUERS, SessionCommand,
+    issuer_of, parse, subcommand,
 };
 use trilith_session::access::{Users, UsersStatus, default_user_rules};
 use trilith_session::clients::Origin;
@@ -38,7 +38,7 @@ impl Host for FixedHost {
 }
 
 /// Creates the shared session state of a server without clients.
-pub(crate) fn hub() -> Arc<Hub> {
+pub(crate) fn new_hub() -> Arc<Hub> {
     let settings = Settings {
         max_push_bytes: 1024,
         max_acl_log_len: 16,
@@ -50,10 +50,10 @@ pub(crate) fn hub() -> Arc<Hub> {
 }
 
 /// Runs requests on one of [`KEYSPACES`]. Returns whether any of them was accepted.
-pub(crate) fn serve(requests: Vec<Vec<Bytes>>, selector: u8) -> bool {
+pub(crate) fn run_requests(requests: Vec<Vec<Bytes>>, selector: u8) -> bool {
     let mut keyspace = LazyCell::new(|| KEYSPACES[usize::from(selector) % KEYSPACES.len()].clone());
     let mut client = LazyCell::new(|| {
-        let hub = hub();
+        let hub = new_hub();
         let entry = hub.connect(Origin::Local("fuzz".into()), -1);
         Client::new(&hub, entry, Mode::Standalone)
     });
@@ -76,14 +76,16 @@ pub(crate) fn serve(requests: Vec<Vec<Bytes>>, selector: u8) -> bool {
 }
 
 /// Whether the arguments of a connection or server command are accepted.
-fn is_accepted(client: &mut Client, session: Session, args: &mut [Bytes]) -> bool {
+fn is_accepted(client: &mut Client, session: SessionCommand, args: &mut [Bytes]) -> bool {
     match session {
-        Session::ReplConf => {
+        SessionCommand::ReplConf => {
             let reply = Handshake::default().configure(&args[1..]);
             acknowledged_offset(args).is_some() || reply == Some(Reply::OK)
         }
-        Session::Sentinel => subcommand(args).is_ok(),
-        Session::Publish | Session::SPublish => PubSubMessage::parse(session, args).is_ok(),
+        SessionCommand::Sentinel => subcommand(args).is_ok(),
+        SessionCommand::Publish | SessionCommand::SPublish => {
+            PubSubMessage::parse(session, args).is_ok()
+        }
         _ => !matches!(
             client.handle(session, args),
             HostAction::Reply(Reply::Error(_))
@@ -91,7 +93,7 @@ fn is_accepted(client: &mut Client, session: Session, args: &mut [Bytes]) -> boo
     }
 }
 
-/// Checks that any number resolves as a SCAN cursor, and that its position survives being reissued.
+/// Checks that any number decodes as a SCAN cursor, and that its position survives an encode/decode round trip.
 fn check_cursor(cursor: u64) {
     let mut cursors = Cursors::default();
     let issuer = issuer_of(cursor).unwrap_or(0) % SCAN_ISSUERS;

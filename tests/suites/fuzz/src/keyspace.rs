@@ -19,7 +19,7 @@ use crate::input::split_first_byte;
 /// The timestamp at which commands run.
 pub const NOW_MS: u64 = 1_700_000_000_000;
 
-/// The earliest deadline of a field in [`KEYSPACES`].
+/// The earliest expiry time of a hash field in [`KEYSPACES`].
 pub const FIELD_DEADLINE_MS: u64 = NOW_MS + 1000;
 
 /// The memory quota of a command. It is smaller than a node's, so that the fuzzer spends little time on large values.
@@ -52,8 +52,8 @@ pub const COMMANDS: [(&str, &str); 7] = [
     ("SETRANGE k #00 e#", "STRLEN k; GETRANGE k 90 2000; BITCOUNT k 0 5000; SETBIT k 9000 1; BITFIELD k INCRBY u9 1020 1; APPEND k x"),
 ];
 
-/// Values with optional structures: field deadlines, detached subtrees, an index for CLAIM, and extents that are not split.
-/// Each entry is an index into [`COMMANDS`], commands that add the structure, and commands that use it.
+/// Values with optional structures: field TTLs, subtrees that await garbage collection, the index for XREADGROUP CLAIM, and
+/// unsplit string extents. Each entry has an index into [`COMMANDS`], commands that add the structure, and ones that use it.
 #[rustfmt::skip]
 pub const VARIANTS: [(usize, &str, &str); 5] = [
     (4, "HEXPIRE k 1 FIELDS 4 e1 e2 e3 e4; HEXPIRE k 9 FIELDS 9 e5 e6 e7 e8 e11 e12 e13 e14 e15",
@@ -67,15 +67,16 @@ pub const VARIANTS: [(usize, &str, &str); 5] = [
     (6, "SETRANGE k 9000 x; BITOP NOT k k", "GET k; BITPOS k 0 100 5000; SETRANGE k 4090 abcdefghij; DELEX k IFEQ x"),
 ];
 
-/// Commands for a key of any type. They also use the census, through another database and a new large collection.
+/// Commands for a key of any type. The COPY commands also exercise the per-database key counts and collection id allocation.
 const ANY_TYPE_COMMANDS: &str =
     "OBJECT ENCODING k; DUMP k; COPY k {k}c; COPY k k DB 1; RENAME k {k}r; DEL {k}r {k}c; DBSIZE";
 
-/// Commands for both ends of a string, whose cost does not depend on its length.
+/// Commands that access only the two ends of a string, so that their cost does not depend on its length.
 const LONG_STRING_COMMANDS: &str = "GETRANGE k 90 2000; GETRANGE k -2000 -1; BITCOUNT k -5000 -1; SETBIT k 9000 1; \
     BITFIELD k INCRBY u9 1020 1; APPEND k x; OBJECT ENCODING k; RENAME k {k}r; DEL {k}r";
 
-/// For each row of [`COMMANDS`] and then of [`VARIANTS`], a keyspace in which `k` is packed, and one in which it is large.
+/// Two keyspaces for each row of [`COMMANDS`] and then of [`VARIANTS`]: one with `k` in the packed (single-record) encoding,
+/// and one with `k` in the large (chunked) encoding.
 pub static KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
     let packed_and_large = |add, count| {
         [
@@ -105,7 +106,7 @@ fn filled_keyspace(add: &str, limits: Limits, count: u32) -> MemoryKeyspace {
 }
 
 /// Parses commands that are separated by `; `.
-pub fn commands(lines: &str) -> impl Iterator<Item = Command> {
+pub fn parse_commands(lines: &str) -> impl Iterator<Item = Command> {
     lines.split("; ").map(|line| {
         let args = line.split(' ').map(|arg| arg.as_bytes().to_vec().into());
         parse_command(args.collect()).unwrap_or_else(|| panic!("{line} is not a command"))
@@ -137,11 +138,13 @@ fn run(keyspace: &mut MemoryKeyspace, lines: &str) -> bool {
 }
 
 fn run_at(keyspace: &mut MemoryKeyspace, lines: &str, now_ms: u64) -> bool {
-    let replies = commands(lines).map(|command| fuzz::run(keyspace, &command, now_ms, QUOTA_BYTES));
+    let replies =
+        parse_commands(lines).map(|command| fuzz::run(keyspace, &command, now_ms, QUOTA_BYTES));
     replies.filter(is_corruption).count() == 0
 }
 
-/// Returns the maintenance entries that a leader logs for `k` in the background. No command reads detached subtrees.
+/// Returns the background maintenance entries for `k`: garbage collection, field expiry and eviction. They reach records that
+/// no command reads.
 pub fn maintenance_payloads() -> [Bytes; 3] {
     [
         prune_payload(TINY_LIMITS, 0, b"k"),
@@ -151,11 +154,16 @@ pub fn maintenance_payloads() -> [Bytes; 3] {
 }
 
 fn apply(keyspace: &mut MemoryKeyspace, payload: &Bytes) -> bool {
-    fuzz::apply_entry(keyspace, range(), payload.clone(), FIELD_DEADLINE_MS + 1)
+    fuzz::apply_entry(
+        keyspace,
+        range_of_k(),
+        payload.clone(),
+        FIELD_DEADLINE_MS + 1,
+    )
 }
 
-/// Whether a key holds a string that is too long to be read whole in every run. A few bytes of input can describe a valid
-/// string of 512 MiB, because missing extents are zeros.
+/// Whether a key holds a string that is too long to read whole in each fuzz iteration. A few bytes of input can describe a
+/// valid sparse string of 512 MiB, because missing extents read as zeros.
 pub(crate) fn is_long_string(keyspace: &mut MemoryKeyspace, key: &Bytes) -> bool {
     let strlen = parse_command(vec!["STRLEN".into(), key.clone()]);
     let reply = strlen.map(|strlen| keyspace.run(&strlen, NOW_MS));
@@ -163,7 +171,7 @@ pub(crate) fn is_long_string(keyspace: &mut MemoryKeyspace, key: &Bytes) -> bool
 }
 
 /// Runs all commands for one row of [`KEYSPACES`] on `k`. Returns whether the key's records are intact.
-fn exercise(mut keyspace: MemoryKeyspace, row: usize) -> bool {
+fn run_row_commands(mut keyspace: MemoryKeyspace, row: usize) -> bool {
     if is_long_string(&mut keyspace, &"k".into()) {
         return run(&mut keyspace, LONG_STRING_COMMANDS);
     }
@@ -182,7 +190,7 @@ fn exercise(mut keyspace: MemoryKeyspace, row: usize) -> bool {
 }
 
 /// Flag in the first byte of a [`records`] input: the remaining bytes are XORed into the record instead of replacing it.
-/// This yields nearly valid forms of every record, including records without a seed.
+/// This yields nearly valid forms of every record, including those that no seed file covers.
 pub const PATCH_FLAG: u8 = 0x80;
 
 /// Replaces one record of one of [`KEYSPACES`] with the input, and runs commands on the result. The first two bytes select
@@ -200,8 +208,8 @@ pub fn records(data: &[u8]) -> bool {
         0 => Bytes::copy_from_slice(bytes),
         _ => patched.collect(),
     };
-    let is_intact = exercise(keyspace, index / 2);
-    // Any client can store any string.
+    let is_intact = run_row_commands(keyspace, index / 2);
+    // Any bytes are a valid string, so a string record must never be reported as corrupt.
     assert!(is_intact || index / 2 != Type::String as usize);
     is_intact
 }
@@ -240,39 +248,39 @@ pub fn dump(data: &[u8]) -> bool {
     reply == Reply::OK
 }
 
-/// The range of the key `k`.
-pub fn range() -> u16 {
+/// Returns the number of the range that holds the key `k`.
+pub fn range_of_k() -> u16 {
     range_of_slot(slot_of(b"k"))
 }
 
-/// Returns the payload of a `BuildIncrement` in the range of `k`.
-pub fn build_increment(increments: u64) -> Bytes {
+/// Returns the payload of a log entry that writes one part of a large value, in the range of `k`.
+pub fn increment_payload(increment_count: u64) -> Bytes {
     build_increment_payload(&BuildIncrement {
         database: 0,
         id: 2,
         stamp: BuildStamp {
             owner: 7,
-            increments,
+            increment_count,
         },
         chunks: vec![(1, Some("node".into())), (2, None)],
     })
 }
 
-/// Applies the input, as a log entry's payload, to the large form of each of [`VARIANTS`] while a value is being built.
-/// Commands get a fixed quota, because a payload can specify any amount of memory.
+/// Applies the input, as a log entry's payload, to the large encoding of each of [`VARIANTS`] while another large value is
+/// partly written. Commands get a fixed memory quota, because a payload can specify any amount.
 pub fn payload(data: &[u8]) -> bool {
-    static MID_BUILD: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
+    static PARTIAL_WRITE_KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
         let large = KEYSPACES[2 * COMMANDS.len() + 1..].iter().step_by(2);
         let begin = |mut keyspace| {
-            assert!(apply(&mut keyspace, &build_increment(0)));
+            assert!(apply(&mut keyspace, &increment_payload(0)));
             keyspace
         };
         large.cloned().map(begin).collect()
     });
     let payload = Bytes::copy_from_slice(data);
-    inspect(&payload);
+    run_partial_decoders(&payload);
     let command = command_in(&payload);
-    MID_BUILD
+    PARTIAL_WRITE_KEYSPACES
         .iter()
         .cloned()
         .all(|mut keyspace| match &command {
@@ -281,8 +289,8 @@ pub fn payload(data: &[u8]) -> bool {
         })
 }
 
-/// Calls the partial decoders that a replica uses before it applies an entry.
-fn inspect(payload: &Bytes) {
+/// Calls the decoders with which a replica peeks at parts of an entry before applying it.
+fn run_partial_decoders(payload: &Bytes) {
     assert!(receipts_in(payload).count() <= payload.len());
     let entry = Entry {
         term: 1,
@@ -291,6 +299,6 @@ fn inspect(payload: &Bytes) {
         seed: 1,
         content: Content::Command(payload.clone()),
     };
-    let hash = CommandMachine::likely_hash(range().into(), &entry);
+    let hash = CommandMachine::predicted_key_hash(range_of_k().into(), &entry);
     std::hint::black_box((hash, is_clock_step_back(payload), removes_expired(payload)));
 }

@@ -22,7 +22,7 @@ use trilith_redis::archive::{aof, rdb};
 use trilith_redis::command::{Command, Reply};
 use trilith_server::resp::{RequestReader, Requests};
 use trilith_server::server::bus::fuzz as wire;
-use trilith_store::db::warm;
+use trilith_store::db::warm_restart;
 use trilith_store::lsm::manifest::Manifest;
 use trilith_store::lsm::sstable;
 use trilith_store::lsm::values::{ValueRef, ValuesReader};
@@ -50,7 +50,7 @@ pub fn resp(data: &[u8]) -> bool {
     let whole = parse_requests(&[data]);
     let pieces = parse_requests(&[&data[..split_at], &data[split_at..]]);
     assert_eq!(whole, pieces, "cut at {split_at}");
-    client::serve(whole.0, selector)
+    client::run_requests(whole.0, selector)
 }
 
 /// Parses all requests in `pieces`. Also returns the protocol error, if any, that ended parsing.
@@ -104,7 +104,7 @@ pub fn aof(data: &[u8]) -> bool {
     let object = Object::Archive("fuzzed".into());
     let reader = SliceReader::new(data);
     let loaded = block_on(load_aof(reader, object, options, &mut NullSink, |_| {}));
-    // Only the loader reads a file that begins with a snapshot.
+    // The scanner rejects a file with an RDB preamble, so the loader decides whether such a file is valid.
     scanned.is_ok() || (rdb::is_rdb(data) && loaded.is_ok())
 }
 
@@ -180,7 +180,7 @@ fn check_manifest(blob: &[u8]) -> bool {
     };
     let decoded = Manifest::decode(&manifest.encode()).expect("an encoded manifest decodes");
     assert_eq!(manifest, decoded);
-    // The `ranges` layer decodes the settings and the staging progress. An embedded store has neither.
+    // The settings and the progress of staged snapshots are opaque bytes that only a node's `ranges` layer decodes.
     let has_settings = ranges::fuzz::settings(&manifest.settings);
     let mut staged = manifest.staged.iter();
     staged.all(|staged| ranges::fuzz::progress(&staged.progress) && has_settings)
@@ -219,8 +219,8 @@ pub fn values(data: &[u8]) -> bool {
 /// Decodes the input as a hot-keys file, and as one section with a valid checksum added.
 pub fn hot_keys(data: &[u8]) -> bool {
     let (kind, body) = split_first_byte(data);
-    let _ = block_on(warm::fuzz::section(kind % 4, body));
-    block_on(warm::fuzz::keys(SliceReader::new(data))).is_ok()
+    let _ = block_on(warm_restart::fuzz::section(kind % 4, body));
+    block_on(warm_restart::fuzz::keys(SliceReader::new(data))).is_ok()
 }
 
 /// Replays a WAL segment both as the last segment, whose torn tail is truncated, and as an earlier one, which must be

@@ -36,19 +36,19 @@ pub fn cluster(data: &[u8]) -> bool {
     let (selector, data) = split_first_byte(data);
     match selector % 13 {
         0 => decode_map(data).is_ok_and(|map| map.inspect(assert_round_trip).is_some()),
-        1 => proposal(data),
+        1 => check_proposal(data),
         2 => serde_json::from_slice(data)
             .map(|map| assert_round_trip(&map))
             .is_ok(),
         3 => Configuration::decode(data).is_ok(),
         4 => bus::fuzz::is_gossip(data),
         5 => bus::fuzz::is_message(data),
-        6 => peers::call(data),
+        6 => peers::decode_call(data),
         7 => driver::fuzz::is_valid_job_result(data),
-        8 => peers::watch_result(data),
+        8 => peers::decode_watch_result(data),
         9 => scripting::fuzz::decodes_effects(data),
-        10 => peers::broadcasts(data),
-        11 => peers::paged_reply(data),
+        10 => peers::decode_broadcasts(data),
+        11 => peers::decode_paged_reply(data),
         _ => driver::fuzz::is_valid_snapshot_part(data),
     }
 }
@@ -58,7 +58,7 @@ fn assert_round_trip(map: &ClusterMap) {
     assert_eq!(decoded.as_ref(), Some(map));
 }
 
-fn proposal(data: &[u8]) -> bool {
+fn check_proposal(data: &[u8]) -> bool {
     static INITIAL_MAPS: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
         [
             encode_map(&cluster_map(3)),
@@ -87,14 +87,14 @@ pub fn settings(data: &[u8]) -> bool {
     match selector % 5 {
         0 => server::fuzz::config_file(&text),
         1 => server::fuzz::value(&text) | live_settings::fuzz::check_value(&text),
-        2 => files::fuzz::lock_note(&text),
+        2 => files::fuzz::pid_file(&text),
         3 => server::fuzz::acl_file(&text),
         _ => client::fuzz::certificate(data),
     }
 }
 
-/// Parses a backup's manifest, an unfinished backup's file list, or a node's report on a range, depending on the first
-/// byte.
+/// Parses a backup's manifest, an unfinished backup's file list, or the header that a node sends for a range, depending on
+/// the first byte.
 pub fn backup(data: &[u8]) -> bool {
     let (selector, data) = split_first_byte(data);
     match selector % 3 {

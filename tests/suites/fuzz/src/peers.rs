@@ -56,23 +56,23 @@ impl Script for ScriptStub {
 }
 
 /// Decodes a forwarded script, transaction or WATCH.
-pub(crate) fn call(data: &[u8]) -> bool {
+pub(crate) fn decode_call(data: &[u8]) -> bool {
     block_on(fuzz::is_valid_call(data, &ScriptStub))
 }
 
 /// Decodes the result of a forwarded WATCH of two keys.
-pub(crate) fn watch_result(data: &[u8]) -> bool {
+pub(crate) fn decode_watch_result(data: &[u8]) -> bool {
     let result = round_trip::<(NodeId, Reply)>(data);
     let keys = ["a".into(), "b".into()];
     result.is_some_and(|(_, reply)| WatchedKey::from_reply(0, &keys, reply).is_ok())
 }
 
 /// Decodes a sequence of broadcasts, because a subscriber announcement depends on the earlier ones.
-pub(crate) fn broadcasts(data: &[u8]) -> bool {
+pub(crate) fn decode_broadcasts(data: &[u8]) -> bool {
     let Some(requests) = round_trip::<Vec<Broadcast>>(data) else {
         return false;
     };
-    let channels = &crate::client::hub().channels;
+    let channels = &crate::client::new_hub().channels;
     let published = PubSubMessage {
         channel: "news".into(),
         message: Bytes::new(),
@@ -104,7 +104,7 @@ impl Pages for PageQueue {
 }
 
 /// Decodes a reply and the pages of its long parts, and encodes them for a client in RESP2 and RESP3.
-pub(crate) fn paged_reply(data: &[u8]) -> bool {
+pub(crate) fn decode_paged_reply(data: &[u8]) -> bool {
     let Some((reply, pages)) = round_trip::<(Reply, Vec<Vec<Reply>>)>(data) else {
         return false;
     };

@@ -50,8 +50,8 @@ pub fn replay(name: &str, target: impl Fn(&[u8]) -> bool) -> ReplayStats {
     stats
 }
 
-/// Runs `target` on one mutated corpus file per seed, and prints each input first. Returns all seeds that caused a panic,
-/// so that one run shows every failure.
+/// Runs `target` on one mutated corpus file per random seed, and prints each input first. Returns all seeds that caused a
+/// panic, so that one run shows every failure.
 #[must_use]
 pub fn mutate(name: &str, target: impl Fn(&[u8]) -> bool, seeds: Range<u64>) -> Vec<u64> {
     let read = |file| std::fs::read(file).expect("the file is readable");
@@ -76,7 +76,7 @@ fn mutate_once(input: &mut Vec<u8>, other: &[u8], random: &mut Random) {
     let (end, bytes) = match random.below(8) {
         0 => (input.len(), Vec::new()),
         1 => (input.len().min(at + random.index(8)), Vec::new()),
-        // The largest numbers, as varints and in fixed widths.
+        // Runs of 0xff decode as very large integers, both as varints and at fixed widths.
         2 => (at, vec![0xff; random.index(10)]),
         3 => (input.len().min(at + 8), vec![0xff; 8]),
         4 => {

@@ -117,8 +117,8 @@ fn restore_point() -> String {
     second.to_string()
 }
 
-/// Waits until no archive has a gap caused by adding or removing replicas. This forces rewrites, because a node may
-/// otherwise wait up to a minute, and repeats them, because replicas may be removed during a rewrite.
+/// Waits until no archive has a gap caused by adding or removing replicas. Forces AOF rewrites, because a node may otherwise
+/// wait up to a minute, and retries, because a replica may be removed during a rewrite.
 pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
     for node in cluster.running() {
         let mut client = cluster.connect(node)?;

@@ -45,7 +45,7 @@ pub fn load(dir: &Path, until: Option<u64>) -> io::Result<(Pairs, Report)> {
             storage.create(object).await?.append(&bytes)?;
         }
         let log = AofDir::open(storage, names::manifest()).await?;
-        let summary = log.scan(ScanDepth::Times, until, |_| {}).await?;
+        let summary = log.scan(ScanDepth::Headers, until, |_| {}).await?;
         let options = Options {
             until,
             ..Options::default()

@@ -82,7 +82,7 @@ fn check_files(archive: &Path) -> io::Result<()> {
 }
 
 /// Removes the keys that expire within a minute, so that two servers can be compared.
-fn long_lived(mut pairs: Pairs) -> Pairs {
+fn without_short_ttls(mut pairs: Pairs) -> Pairs {
     let cutoff_ms = now_ms() + 60_000;
     pairs.retain(|_, (_, deadline_ms)| *deadline_ms == 0 || *deadline_ms > cutoff_ms);
     pairs
@@ -95,11 +95,11 @@ fn read_via_redis(archive: &Path, appendonly: &str) -> io::Result<Pairs> {
     let redis = RedisServer::start(root.path(), &["--appendonly", appendonly])?;
     let pairs = read_all(&mut redis.connect()?)?;
     stop(&redis)?;
-    Ok(long_lived(pairs))
+    Ok(without_short_ttls(pairs))
 }
 
 fn read_server(server: &Server) -> io::Result<Pairs> {
-    Ok(long_lived(read_all(&mut server.connect()?)?))
+    Ok(without_short_ttls(read_all(&mut server.connect()?)?))
 }
 
 /// Runs a server under write load, with AOF rewrites and a snapshot, and then kills it.

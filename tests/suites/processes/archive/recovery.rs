@@ -73,7 +73,7 @@ fn files(data: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Lists the directories to which recoveries have moved the old files.
-fn condemned_dirs(data: &Path) -> io::Result<Vec<PathBuf>> {
+fn quarantine_dirs(data: &Path) -> io::Result<Vec<PathBuf>> {
     list(data, |path| path.contains("condemned-"))
 }
 
@@ -139,7 +139,7 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
         inject(&data)?;
         println!("case: {case}");
         start_error(&options(), &data).assert_contains(&[RECOVER_FLAG, "is complete up to 20"]);
-        assert!(condemned_dirs(&data)?.is_empty(), "{case}");
+        assert!(quarantine_dirs(&data)?.is_empty(), "{case}");
 
         let server = recovery_options().start(&data)?;
         let output = server.output();
@@ -155,7 +155,7 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
             .connect()?
             .await_info("aof_rewrite_in_progress", "0")?;
         assert!(server.shutdown(TIMEOUT)?.success());
-        let [condemned] = &condemned_dirs(&data)?[..] else {
+        let [condemned] = &quarantine_dirs(&data)?[..] else {
             panic!("{case}: expected exactly one condemned directory");
         };
         assert!(condemned.join("archive/dump.rdb").exists(), "{case}");
@@ -166,14 +166,14 @@ fn a_lost_or_corrupt_store_is_fully_recovered() -> io::Result<()> {
         assert_same(&start_and_read(&recovery_options(), &data)?, &later);
         fs::remove_file(data.join("META"))?;
         assert_same(&start_and_read(&recovery_options(), &data)?, &later);
-        assert_eq!(condemned_dirs(&data)?.len(), 2, "{case}");
+        assert_eq!(quarantine_dirs(&data)?.len(), 2, "{case}");
         fs::remove_dir_all(&data)?;
     }
     Ok(())
 }
 
-/// Leaves a few deletes in the WAL whose keys are in SSTables. [`populate`] deletes so many keys that the node may flush
-/// those deletes to reclaim space.
+/// Leaves a few deletes in the WAL whose keys are in SSTables. The deletes of [`populate`] are not enough: there are so many
+/// that the node may flush them to reclaim space.
 fn log_few_deletes(data: &Path, pairs: &mut Pairs) -> io::Result<()> {
     let server = options().start(data)?;
     let mut client = server.connect()?;
@@ -236,13 +236,13 @@ fn latent_corruption_triggers_recovery_only_with_verify() -> io::Result<()> {
     // Without `verify`, the store opens normally.
     let server = recovery_options().start(&data)?;
     assert!(server.terminate(TIMEOUT)?.success());
-    assert!(condemned_dirs(&data)?.is_empty());
+    assert!(quarantine_dirs(&data)?.is_empty());
     let verifying = options().arguments([format!("{RECOVER_FLAG}=verify")]);
     assert_same(&start_and_read(&verifying, &data)?, &expected);
-    assert_eq!(condemned_dirs(&data)?.len(), 1);
+    assert_eq!(quarantine_dirs(&data)?.len(), 1);
     // An intact store is left unchanged.
     assert_same(&start_and_read(&verifying, &data)?, &expected);
-    assert_eq!(condemned_dirs(&data)?.len(), 1);
+    assert_eq!(quarantine_dirs(&data)?.len(), 1);
     Ok(())
 }
 
@@ -297,7 +297,7 @@ fn a_recovery_killed_at_any_point_restarts_or_is_complete() -> io::Result<()> {
         copy_dir(&intact, &data)?;
         let killed = recovery_options().env("TRILITH_KILL_AT", format!("{point}:{count}"));
         if let Ok(server) = killed.start(&data) {
-            // The kill point is not reached that many times.
+            // The server started, so recovery hits this kill point fewer than `count` times.
             assert_eq!(point, "exchange");
             server.kill()?;
             break;
@@ -316,7 +316,7 @@ fn a_recovery_killed_at_any_point_restarts_or_is_complete() -> io::Result<()> {
             }
         }
         assert_same(&start_and_read(&recovery_options(), &data)?, &expected);
-        assert_eq!(condemned_dirs(&data)?.len(), 1, "{point}:{count}");
+        assert_eq!(quarantine_dirs(&data)?.len(), 1, "{point}:{count}");
         for phase in ["unfinished", "complete", "placing"] {
             let leftover = data.join(format!("recovery.{phase}"));
             assert!(!leftover.exists(), "{point}:{count}: {phase}");
@@ -362,6 +362,6 @@ fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
     let join_options = recovery_options().arguments(["--join", "127.0.0.1:1"]);
     let output = start_error(&join_options, &first);
     output.assert_contains(&["--join", rejection]);
-    assert!(condemned_dirs(&first)?.is_empty() && condemned_dirs(&second)?.is_empty());
+    assert!(quarantine_dirs(&first)?.is_empty() && quarantine_dirs(&second)?.is_empty());
     Ok(())
 }

@@ -65,11 +65,11 @@ fn a_local_cluster_starts_restarts_and_stops_in_order() {
         assert_eq!(cluster.pids().len(), 3);
         // A node accepts requests before it has received the cluster map.
         poll_for("the cluster map", TIMEOUT, || {
-            let output = trilith(&["status"], &address).ok()?;
+            let output = run_cluster_cli(&["status"], &address).ok()?;
             output.status.success().then_some(())
         })
         .unwrap();
-        let output = trilith(&["status", "--watch"], &address).unwrap();
+        let output = run_cluster_cli(&["status", "--watch"], &address).unwrap();
         assert!(output.status.success(), "{}", output_text(&output));
         assert!(signal("-TERM", cluster.process.0.id()));
         let rest: Vec<String> = cluster.lines.by_ref().map(Result::unwrap).collect();
@@ -97,7 +97,7 @@ fn a_local_cluster_restarts_on_other_ports() {
         assert_eq!(cluster.pids().len(), 3);
         let addresses = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", base_port + offset));
         poll_for("all members at their new addresses", TIMEOUT, || {
-            let output = trilith(&["status", "--json"], &addresses[0]).ok()?;
+            let output = run_cluster_cli(&["status", "--json"], &addresses[0]).ok()?;
             let status: Value = serde_json::from_slice(&output.stdout).ok()?;
             let members = status["members"].as_array()?.iter();
             let mut reported: Vec<_> = members.map(|member| member["address"].clone()).collect();

@@ -43,7 +43,7 @@ fn removing_a_dead_node_of_three_has_the_previewed_effect() {
         let (dead, address) = (cluster.id(2), cluster.address(2));
         let advice = format!("start an empty node at {address} with --replace yes");
         await_status(&cluster, &[&advice]);
-        let preview = output_text(&cluster.trilith(0, &["remove", dead]).unwrap());
+        let preview = output_text(&cluster.run_cli(0, &["remove", dead]).unwrap());
         preview.assert_contains(&["nothing was changed", "one voter and no failover", &advice]);
         let removal = report(&cluster, &["remove", dead, "--yes"]);
         for range in report(&cluster, &["ranges"]).as_array().unwrap() {
@@ -60,7 +60,7 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
         let mut cluster = start(mode, 6);
         fill(&cluster, 0);
         for node in 3..6 {
-            let output = cluster.trilith(0, &["drain", cluster.id(node)]).unwrap();
+            let output = cluster.run_cli(0, &["drain", cluster.id(node)]).unwrap();
             let expected = format!("will have {} active members, enough for N=3", 8 - node);
             assert!(output.status.success(), "{output:?}");
             output_text(&output).assert_contains(&[&expected]);
@@ -95,7 +95,7 @@ fn scaling_down_by_half_leaves_the_remaining_nodes_ready() {
 fn replace_after_is_set_for_the_cluster_and_needs_a_spare() {
     let mut cluster = start("standalone", 3);
     let set = ["set", "--replace-after", "500ms"];
-    let rejected = cluster.trilith(0, &set).unwrap();
+    let rejected = cluster.run_cli(0, &set).unwrap();
     assert_eq!(rejected.status.code(), Some(2));
     output_text(&rejected).assert_contains(&["whole number of seconds"]);
 
@@ -117,7 +117,7 @@ fn replace_after_is_set_for_the_cluster_and_needs_a_spare() {
 }
 
 #[test]
-fn the_status_gives_the_condition_and_the_reason_of_readyz() {
+fn the_status_shows_node_health_and_the_readyz_reason() {
     let mut cluster = start("standalone", 3);
     let own_row = |cluster: &Cluster| member_row(&report(cluster, &["status"]), cluster.id(0));
     assert_eq!(own_row(&cluster)["condition"], "ready");

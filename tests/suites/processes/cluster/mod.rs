@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
-use trilith_tests::cluster::{poll_for, trilith};
+use trilith_tests::cluster::{poll_for, run_cluster_cli};
 use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
 
 use crate::support::{TempCluster, TextExt, all_ok, output_text, wait_until};
@@ -80,7 +80,7 @@ fn replica_count(cluster: &Cluster, id: &str) -> Value {
 
 /// Runs a `trilith cluster` command, asserts that it succeeds, and returns its stdout.
 fn run(cluster: &Cluster, node: usize, args: &[&str]) -> String {
-    let output = cluster.trilith(node, args).unwrap();
+    let output = cluster.run_cli(node, args).unwrap();
     assert!(output.status.success(), "{args:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
@@ -91,12 +91,12 @@ fn temp_dir() -> tempfile::TempDir {
 
 #[test]
 fn failed_commands_report_the_error_and_set_the_exit_code() {
-    let unreachable = trilith(&["status"], "127.0.0.1:1").unwrap();
+    let unreachable = run_cluster_cli(&["status"], "127.0.0.1:1").unwrap();
     assert_eq!(unreachable.status.code(), Some(1));
     let error = "cannot query the node at 127.0.0.1:1: connection refused";
     output_text(&unreachable).assert_contains(&[error]);
     for args in [&["drain"][..], &["set"], &["dance"]] {
-        let output = trilith(args, "127.0.0.1:1").unwrap();
+        let output = run_cluster_cli(args, "127.0.0.1:1").unwrap();
         assert_eq!(output.status.code(), Some(2), "{args:?}");
     }
 }
@@ -105,7 +105,7 @@ fn failed_commands_report_the_error_and_set_the_exit_code() {
 fn a_single_node_is_a_cluster_of_one() {
     let directory = temp_dir();
     let server = Server::start(&directory.path().join("store")).unwrap();
-    let output = trilith(&["status"], &server.address().to_string()).unwrap();
+    let output = run_cluster_cli(&["status"], &server.address().to_string()).unwrap();
     let status = output_text(&output);
     assert!(output.status.success(), "{status}");
     status.assert_contains(&["1 member", "N=1, W=1, R=1 in effect"]);
@@ -235,7 +235,7 @@ fn a_dead_node_is_replaced_by_a_new_one() {
         (member_row(&status, &dead)["silent"] == true).then_some(())
     })
     .unwrap();
-    let unconfirmed = cluster.trilith(0, &["remove", &dead]).unwrap();
+    let unconfirmed = cluster.run_cli(0, &["remove", &dead]).unwrap();
     assert_eq!(unconfirmed.status.code(), Some(2), "{unconfirmed:?}");
     run(&cluster, 0, &["remove", &dead, "--yes"]);
     cluster.await_converged(TIMEOUT).unwrap();
@@ -251,7 +251,7 @@ fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
     let preview = poll_for("the loss", TIMEOUT, || {
-        let output = cluster.trilith(0, &["recover", "all"]).ok()?;
+        let output = cluster.run_cli(0, &["recover", "all"]).ok()?;
         let text = output_text(&output);
         (output.status.code() == Some(2) && text.contains("DATA LOSS")).then_some(text)
     });
@@ -259,7 +259,7 @@ fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
     // Ranges lose their leaders one by one.
     poll_for("a recovery", TIMEOUT, || {
         let recover = ["recover", "all", "--yes", "--json"];
-        let output = cluster.trilith(0, &recover).ok()?;
+        let output = cluster.run_cli(0, &recover).ok()?;
         let report: Value = serde_json::from_slice(&output.stdout).ok()?;
         (report["recovered"] == Value::Array(Vec::new())).then_some(())
     })

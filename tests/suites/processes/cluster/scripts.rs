@@ -40,15 +40,15 @@ fn scripts_functions_and_watches_work_at_every_node() {
     for node in 0..3 {
         let sum = call(&mut connect(node), &["FCALL", "add", "1", "counter"]);
         assert_eq!(sum, Reply::Integer(node as i64 + 1));
-        code_reaches_the_leader(&mut connect(node), node);
+        scripts_and_libraries_reach_the_leader(&mut connect(node), node);
         scripts_run_as_the_calling_user(&mut connect(node), node);
         messages_are_published_once(&mut connect(node), &mut connect(node + 1));
         another_node_kills_a_script(&mut connect(node), &mut connect(node + 1));
-        watch_detects_a_restored_value(&mut connect(node), &mut connect(node + 1));
+        watch_detects_an_aba_change(&mut connect(node), &mut connect(node + 1));
     }
 }
 
-fn code_reaches_the_leader(client: &mut Client, node: usize) {
+fn scripts_and_libraries_reach_the_leader(client: &mut Client, node: usize) {
     let long = format!(
         "local r = {node} for _ = 1, 100 do r = {{r}} end return r --{}",
         "-".repeat(5_000)
@@ -109,7 +109,7 @@ fn another_node_kills_a_script(client: &mut Client, killer: &mut Client) {
     assert_eq!(call(killer, &["GET", "unwritten"]), Reply::Nil);
 }
 
-fn watch_detects_a_restored_value(client: &mut Client, other: &mut Client) {
+fn watch_detects_an_aba_change(client: &mut Client, other: &mut Client) {
     assert_eq!(last_reply(client, &["SET w 1", "WATCH w"]), Reply::ok());
     last_reply(other, &["SET w 2", "SET w 1"]);
     assert_eq!(last_reply(client, &["MULTI", "INCR w", "EXEC"]), Reply::Nil);

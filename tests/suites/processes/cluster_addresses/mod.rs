@@ -18,15 +18,15 @@ fn nodes_bound_to_all_interfaces_form_a_cluster_and_reconnect_at_new_addresses()
     in_namespaces(|| {
         let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(NodeConfig::joining));
         nodes.start([0; 3]);
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.assert_announced_addresses();
         nodes.write_keys();
         nodes.assert_all_keys();
         for numbers in [[11, 12, 13], [12, 13, 11]] {
             nodes.kill_all();
-            nodes.move_to(numbers);
+            nodes.renumber(numbers);
             nodes.start([0; 3]);
-            nodes.await_complete();
+            nodes.await_converged();
             nodes.assert_announced_addresses();
             nodes.assert_all_keys();
         }
@@ -38,10 +38,10 @@ fn unreachable_members_are_reported_without_advice_to_remove_them() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(NodeConfig::joining));
         nodes.start([0; 3]);
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.write_keys();
         nodes.kill_all();
-        nodes.move_to([11, 12, 13]);
+        nodes.renumber([11, 12, 13]);
         // Restart without any `--join` addresses.
         for node in 0..3 {
             nodes.configure(node, NodeConfig::default());
@@ -62,7 +62,7 @@ fn unreachable_members_are_reported_without_advice_to_remove_them() {
         nodes.stop(0);
         nodes.configure(0, NodeConfig::joining("node-3:6379"));
         nodes.start_one(0);
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.assert_all_keys();
     });
 }
@@ -72,13 +72,13 @@ fn a_stateful_set_scaled_to_zero_restarts_in_any_order() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
         nodes.start([0; 3]);
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.write_keys();
         for (numbers, delays_ms) in [([21, 22, 23], [0, 0, 0]), ([31, 32, 33], [0, 1500, 3000])] {
             nodes.stop_all();
-            nodes.move_to(numbers);
+            nodes.renumber(numbers);
             nodes.start(delays_ms);
-            nodes.await_complete();
+            nodes.await_converged();
             nodes.assert_all_keys();
         }
     });
@@ -90,7 +90,7 @@ fn a_bootstrap_node_that_lost_its_store_rejoins_as_a_replacement() {
         let mut nodes = Nodes::new(stateful_set());
         // The other nodes are also empty, and start before the bootstrap node.
         nodes.start([1000, 0, 500]);
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.write_keys();
         let before = nodes.members(1).unwrap();
         nodes.stop_all();
@@ -103,7 +103,7 @@ fn a_bootstrap_node_that_lost_its_store_rejoins_as_a_replacement() {
             (members.iter().filter(is_new).count() == 1).then_some(())
         })
         .unwrap();
-        nodes.await_complete();
+        nodes.await_converged();
         nodes.assert_all_keys();
     });
 }
@@ -113,14 +113,14 @@ fn cluster_clients_on_the_host_reach_every_node_of_the_compose_file() {
     in_namespaces(|| {
         let mut nodes = Nodes::new(compose());
         nodes.start([0; 3]);
-        nodes.await_complete();
+        nodes.await_converged();
         let published = nodes.publish();
         client::check_redirects(published);
         client::check_redis_cli_redirects(published);
         // After `docker compose down` and `up`, the host names resolve to new addresses.
         nodes.stop_all();
-        nodes.move_to([11, 12, 13]);
+        nodes.renumber([11, 12, 13]);
         nodes.start([0; 3]);
-        nodes.await_complete();
+        nodes.await_converged();
     });
 }

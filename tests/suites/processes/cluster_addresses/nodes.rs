@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
-use trilith_tests::cluster::{poll_for, trilith};
+use trilith_tests::cluster::{poll_for, run_cluster_cli};
 use trilith_tests::network::Network;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
@@ -134,7 +134,7 @@ impl Nodes {
         });
     }
 
-    pub fn move_to(&mut self, numbers: [u8; 3]) {
+    pub fn renumber(&mut self, numbers: [u8; 3]) {
         self.network.renumber(&numbers).unwrap();
         self.network.set_host_names(host_names).unwrap();
     }
@@ -162,13 +162,13 @@ impl Nodes {
 
     /// Returns the text output of `trilith cluster status`.
     pub fn status(&self, node: usize) -> String {
-        let output = trilith(&["status"], &self.address(node).to_string()).unwrap();
+        let output = run_cluster_cli(&["status"], &self.address(node).to_string()).unwrap();
         String::from_utf8(output.stdout).unwrap()
     }
 
     fn status_json(&self, node: usize) -> Option<Value> {
         let address = self.address(node).to_string();
-        let output = trilith(&["status", "--json"], &address).ok()?;
+        let output = run_cluster_cli(&["status", "--json"], &address).ok()?;
         serde_json::from_slice(&output.stdout).ok()
     }
 
@@ -179,7 +179,7 @@ impl Nodes {
 
     /// Waits until all three nodes are members, are reachable at their addresses in the cluster map, and have their
     /// replicas.
-    pub fn await_complete(&self) {
+    pub fn await_converged(&self) {
         let complete = poll_for("a complete cluster", TIMEOUT, || {
             let status = self.status_json(0)?;
             let members = status["members"].as_array()?.len();

@@ -91,8 +91,8 @@ impl Fixture {
         self.log("written and read meanwhile");
     }
 
-    /// Reads every key through each running node, for tests that cannot wait for reads by the write-heavy background
-    /// clients.
+    /// Reads every key through each running node. Use it where the background clients, which mostly write, would take too
+    /// long to read every key.
     pub fn read_every_key(&self) {
         let running = self.cluster.running().into_iter();
         let nodes = Vec::from_iter(running.map(|node| self.cluster.address(node)));
@@ -122,7 +122,7 @@ impl Fixture {
     /// Waits until all members are reachable and all ranges are in place.
     fn await_health(&self) {
         let healthy = poll_for("health", RECOVERY_TIMEOUT, || {
-            let output = self.cluster.trilith(0, &["status", "--json"]).ok()?;
+            let output = self.cluster.run_cli(0, &["status", "--json"]).ok()?;
             let status: Value = serde_json::from_slice(&output.stdout).ok()?;
             (status["complete"] == true).then_some(())
         });

@@ -192,7 +192,7 @@ fn fill_the_disk(fixture: &Fixture, node: usize, ballast: &Path) {
 
 /// Asserts that `trilith cluster status` reports the full disk with advice, and that INFO reports it too.
 fn assert_disk_full_reported(fixture: &Fixture, node: usize) {
-    let output = fixture.cluster.trilith(node, &["status"]).unwrap();
+    let output = fixture.cluster.run_cli(node, &["status"]).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     text.assert_contains(&["1 member is rejecting writes"]);
     text.assert_contains(&["its disk is full", "free some space, and writes resume"]);

@@ -28,7 +28,7 @@ pub struct Proxies {
 struct State {
     announced: Vec<SocketAddr>,
     /// The two nodes whose link is cut. If the second is `NO_NODE`, all links of the first are cut.
-    cut: Mutex<[usize; 2]>,
+    cut_nodes: Mutex<[usize; 2]>,
     stopped: AtomicBool,
 }
 
@@ -54,7 +54,7 @@ impl Proxies {
         let announced = machines.iter().filter_map(|machine| machine.announce);
         let state = Arc::new(State {
             announced: announced.collect(),
-            cut: Mutex::new([NO_NODE; 2]),
+            cut_nodes: Mutex::new([NO_NODE; 2]),
             stopped: AtomicBool::new(false),
         });
         for (index, listener) in listeners.into_iter().enumerate() {
@@ -77,7 +77,7 @@ impl Proxies {
 
     /// Blocks only the traffic between these two nodes.
     pub fn cut_link(&self, node: usize, other: usize) {
-        *self.state.cut.lock().unwrap() = [node, other];
+        *self.state.cut_nodes.lock().unwrap() = [node, other];
     }
 
     /// Ends the partition, and delivers the delayed data.
@@ -177,7 +177,7 @@ impl State {
     /// Blocks while the link between these two nodes is cut.
     fn await_link(&self, link: [usize; 2]) {
         let is_blocked = || {
-            let [node, other] = *self.cut.lock().unwrap();
+            let [node, other] = *self.cut_nodes.lock().unwrap();
             let is_cut = link.contains(&node) && (other == NO_NODE || link.contains(&other));
             node != NO_NODE && is_cut && !self.stopped.load(Relaxed)
         };

@@ -72,7 +72,7 @@ fn the_secret_never_appears_in_logs_or_replies() {
             all_output += &render(reply);
         }
         for command in [&["status"][..], &["nodes"], &["status", "--json"]] {
-            let output = fixture.cluster.trilith(node, command).unwrap();
+            let output = fixture.cluster.run_cli(node, command).unwrap();
             all_output += &String::from_utf8_lossy(&output.stdout);
         }
         all_output += &fixture.cluster.output(node);

@@ -60,7 +60,7 @@ const FAULTS: [(&str, &str, &str); 33] = [
 ];
 
 /// Scrapes the metrics of a healthy node that has a certificate and an AOF.
-fn healthy_page() -> String {
+fn healthy_metrics() -> String {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).display().to_string();
     TestCa::new(directory.path(), "ours").sign(directory.path(), "node");
@@ -114,7 +114,7 @@ fn promtool_case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
 #[test]
 fn each_alert_fires_on_its_fault_and_none_on_a_healthy_node() {
     let path = source::root().join("packaging/prometheus-alerts.yaml");
-    let (rules, page) = (std::fs::read_to_string(&path).unwrap(), healthy_page());
+    let (rules, page) = (std::fs::read_to_string(&path).unwrap(), healthy_metrics());
     let tokens = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     for name in tokens.filter(|token| token.starts_with("trilith_")) {
         page.assert_contains(&[&format!("# TYPE {name} ")]);

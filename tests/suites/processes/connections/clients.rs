@@ -58,7 +58,7 @@ fn client_list_reports_buffer_sizes() {
     half.expect("+OK\r\n");
     half.send("GET ");
     let value = vec![b'x'; VALUE_BYTES];
-    // A field is sent in one piece, whereas a long string is streamed.
+    // Use a hash field, whose reply is buffered whole. A long string value would be streamed.
     let set = [&b"HSET"[..], b"hash", b"long", &value];
     client.call(&set).unwrap();
     stuck.send("CLIENT SETNAME stuck\r\n");

@@ -4,7 +4,7 @@ use trilith_redis::command::table::{Flag, Handler, Spec, TABLE};
 use trilith_tests::dead_data::{Context, DataSize, cases, load};
 use trilith_tests::{Reply, ServerOptions};
 
-/// The expired values of each hash exceed the 32 MiB quota, and are numerous enough to require a search.
+/// Each hash's expired values exceed the 32 MiB quota, and are so many that reads need a separate scan for live fields.
 const SIZE: DataSize = DataSize {
     fields: 4_300,
     value_bytes: 8_200,

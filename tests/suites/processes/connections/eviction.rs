@@ -61,7 +61,7 @@ fn a_full_node_rejects_only_commands_that_add_data() {
 }
 
 #[test]
-fn a_policy_evicts_only_with_a_limit_and_reports_each_key() {
+fn eviction_needs_a_size_limit_and_reports_each_key() {
     let args = split_args("--maxmemory-policy ALLKEYS-LRU --notify-keyspace-events Ee");
     let fixture = Fixture::new(&args);
     let (client, subscriber) = (&mut fixture.connect(), &mut fixture.connect());
@@ -78,7 +78,7 @@ fn a_policy_evicts_only_with_a_limit_and_reports_each_key() {
 }
 
 #[test]
-fn a_cache_warns_that_its_archive_is_not_limited() {
+fn an_evicting_node_warns_that_its_archive_size_is_unlimited() {
     const CACHE: &str = "--max-data 32mb --maxmemory-policy allkeys-lru";
     for (extra_args, warns) in [
         ("", true),

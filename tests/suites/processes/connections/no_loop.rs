@@ -10,7 +10,7 @@ use trilith_tests::{Client, ClusterOptions, ServerOptions};
 use super::fixture::Fixture;
 use crate::support::{ClientExt, RawClient, TempCluster};
 
-/// Writes to the key `k`, covering each path into the log.
+/// Commands that write the key `k`, one for each way in which a write reaches the log.
 const WRITES: [&str; 9] = [
     "SET k 1",
     "INCR k",
@@ -26,7 +26,7 @@ const WRITES: [&str; 9] = [
 struct TrackingClient {
     stream: BufReader<TcpStream>,
     /// The number of invalidations of `k` received.
-    count: usize,
+    invalidation_count: usize,
 }
 
 impl TrackingClient {
@@ -36,7 +36,7 @@ impl TrackingClient {
         raw.expect("+OK\r\n");
         let mut this = Self {
             stream: BufReader::new(raw.0),
-            count: 0,
+            invalidation_count: 0,
         };
         // A follower may still be applying earlier writes.
         this.take_count(&mut Client::connect(address).unwrap());
@@ -51,7 +51,7 @@ impl TrackingClient {
             assert!(!line.starts_with('-'), "{line}");
             if line == "invalidate" {
                 line = lines.nth(2).unwrap();
-                self.count += usize::from(line == "k");
+                self.invalidation_count += usize::from(line == "k");
             }
             if line == last {
                 return;
@@ -68,12 +68,12 @@ impl TrackingClient {
     /// Returns the number of invalidations since the last call. They arrive in log order, so waiting for a marker key's
     /// invalidation collects them all.
     fn take_count(&mut self, writer: &mut Client) -> usize {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let marker = format!("{{k}}{}", NEXT.fetch_add(1, Relaxed));
+        static NEXT_MARKER: AtomicU32 = AtomicU32::new(0);
+        let marker = format!("{{k}}{}", NEXT_MARKER.fetch_add(1, Relaxed));
         self.run(&format!("GET {marker}"));
         writer.assert_ok(&format!("SET {marker} 1"));
         self.read_until(&marker);
-        std::mem::take(&mut self.count)
+        std::mem::take(&mut self.invalidation_count)
     }
 }
 
@@ -94,14 +94,14 @@ fn check_writer_is_not_notified(addresses: [SocketAddr; 2]) {
         assert_eq!(author.take_count(writer), 1, "{options}");
         // Expiry does not count as the client's own change, even if the client set the TTL.
         author.run("EXISTS k\r\nPEXPIRE k 1");
-        if author.count == 0 {
+        if author.invalidation_count == 0 {
             author.read_until("k");
         }
         other.take_count(writer);
     }
 }
 
-/// Concurrent writes share apply batches, and concurrent scripts share entries.
+/// Checks that NOLOOP identifies the writer even if several clients' writes are applied together or share a log entry.
 fn check_concurrent_write_attribution(addresses: [SocketAddr; 3]) {
     let writer = &mut Client::connect(addresses[0]).unwrap();
     let options = ["BCAST NOLOOP", "BCAST NOLOOP", "BCAST"];

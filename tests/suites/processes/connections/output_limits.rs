@@ -50,7 +50,7 @@ fn a_client_is_disconnected_by_the_limits_of_its_class() {
         admin.query("CONFIG RESETSTAT");
         let (mut normal, mut subscriber) = (fixture.raw(), fixture.connect());
         subscriber.query("SUBSCRIBE c");
-        // A stored value would be streamed instead of waiting in memory.
+        // Generate the reply with a script, because a stored value would be streamed instead of buffered.
         normal.send("EVAL \"return string.rep(string.rep('x', 4096), 4096)\" 0\r\n");
         normal.expect("$");
         for _ in 0..8 {

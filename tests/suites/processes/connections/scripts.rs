@@ -8,7 +8,7 @@ use trilith_tests::{Client, Reply};
 use crate::connections::fixture::{Fixture, start, wait_for};
 use crate::support::{ClientExt, TextExt, is_error, split_args};
 
-/// A loop that runs too long for a serving thread, so that the script is run a second time.
+/// A loop that exceeds the time limit for scripts on a connection's thread, so that the script is aborted and run again.
 const SLOW_LOOP: &str = "for i = 1, 5e6 do end";
 
 fn eval(client: &mut Client, body: &str) -> String {

@@ -102,7 +102,7 @@ fn check_script_reads(mut reader: RawClient, writer: &mut Client) {
     writer.query("MSET c 1 e 1 d 1");
     reader.expect(&invalidation(&["d"]));
 
-    // The write precedes the registration of the key.
+    // The script's write happens before the key is registered for tracking, and must still invalidate it.
     reader.send("CLIENT TRACKING OFF\r\nCLIENT TRACKING ON\r\n");
     reader.send("EVAL \"redis.call('get','f') redis.call('set','f',1) return 1\" 0\r\n");
     reader.expect(&format!("+OK\r\n+OK\r\n:1\r\n{}", invalidation(&["f"])));
@@ -127,7 +127,7 @@ fn the_keys_that_a_script_reads_are_tracked_on_every_node() {
     for node in 0..3 {
         let reader = RawClient::resp3(cluster.address(node));
         check_script_reads(reader, &mut cluster.connect((node + 1) % 3).unwrap());
-        // The next reader's node must not apply these writes late, which would invalidate more keys.
+        // Wait until the next reader's node has applied these writes, or they would cause extra invalidations later.
         cluster.connect((node + 1) % 3).unwrap().query("DBSIZE");
     }
 }
@@ -269,7 +269,7 @@ fn a_follower_without_a_leader_invalidates_what_it_tracks() {
     reader.switch_to_resp3();
     reader.send("CLIENT TRACKING ON\r\nGET k\r\n");
     reader.expect("+OK\r\n_\r\n");
-    // This node cannot rule out that the other two are still changing the key.
+    // Without a leader, this node cannot know whether the key is changing elsewhere, so it must invalidate it.
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
     reader.expect(&invalidation(&["k"]));

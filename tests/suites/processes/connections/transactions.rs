@@ -98,7 +98,7 @@ fn watch_detects_concurrent_writes_that_restore_the_original_state() {
 }
 
 #[test]
-fn commands_use_what_their_own_transaction_defines() {
+fn scripts_functions_and_tracking_take_effect_within_their_transaction() {
     let fixture = Fixture::new(&[]);
     let mut client = fixture.connect();
     let by_digest = "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0";
@@ -121,7 +121,7 @@ fn a_client_that_does_not_read_delays_no_committed_message() {
     let fixture = Fixture::new(&[]);
     let (mut client, mut subscriber) = (fixture.connect(), fixture.connect());
     subscriber.query("SUBSCRIBE c");
-    // This reply is read in pages, so it does not end the batch: the script commits before any of it is sent.
+    // The LRANGE reply is streamed, so the script joins the same batch and commits before any reply is sent.
     let element = "x".repeat(16 << 10);
     let push = [vec!["RPUSH", "list"], vec![&element; 2_048]].concat();
     assert_eq!(client.call(&push).unwrap(), Reply::Integer(2_048));

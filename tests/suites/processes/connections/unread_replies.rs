@@ -23,7 +23,7 @@ fn every_kind_of_reply_counts_until_its_client_is_evicted() {
     let admin = &mut fixture.connect();
     fill(admin, &["XADD", "s", "*", "f"], REPLY_MB);
     let read = "XREADGROUP GROUP g c STREAMS s >";
-    // Each of these replies is below the asserted size, so the replies queued behind the first must be counted too.
+    // Each of these replies is below the asserted size, so the test passes only if all queued replies are counted.
     let reads = "XREADGROUP GROUP g c COUNT 1 STREAMS s >\r\n".repeat(REPLY_MB);
     let pages = REPLY_MB * MB / 4096;
     for requests in [

@@ -61,7 +61,7 @@ pub struct Generator {
     rng: Random,
     serial: u64,
     /// The index of the family that supplies half of the commands, so that its collections grow.
-    focus: usize,
+    focused_family: usize,
     payloads: VecDeque<Vec<u8>>,
 }
 
@@ -81,13 +81,13 @@ impl Generator {
             families: families.iter().map(parse_all).collect(),
             rng: Random::new(seed),
             serial: 0,
-            focus: 0,
+            focused_family: 0,
             payloads: [b"rubbish".to_vec()].into(),
         }
     }
 
     pub fn focus_on_next_family(&mut self) {
-        self.focus = (self.focus + 1) % self.families.len();
+        self.focused_family = (self.focused_family + 1) % self.families.len();
     }
 
     /// Records a DUMP reply for use in later commands.
@@ -112,7 +112,7 @@ impl Generator {
     fn expand_random(&mut self) -> Vec<Args> {
         let families = Rc::clone(&self.families);
         let family = match self.rng.coin_flip() {
-            true => &families[self.focus],
+            true => &families[self.focused_family],
             false => self.pick(&families),
         };
         let mut weighted = family
@@ -168,16 +168,16 @@ impl Generator {
             Template::Repeated(part) => {
                 (0..=self.rng.below(4)).for_each(|_| self.expand(part, out))
             }
-            Template::Joined(parts) => {
+            Template::Concat(parts) => {
                 parts.iter().for_each(|part| self.expand(part, out));
                 let arg = out.args.split_off(start).concat();
                 out.args.push(arg);
             }
             Template::Rule(name) => self.expand(RULES.get(name).expect(name), out),
-            Template::Bound(name) if out.bindings.contains_key(name) => {
+            Template::Variable(name) if out.bindings.contains_key(name) => {
                 out.args.extend_from_slice(&out.bindings[name])
             }
-            Template::Bound(name) => {
+            Template::Variable(name) => {
                 self.expand(&Template::Rule(name), out);
                 out.bindings.insert(name, out.args[start..].to_vec());
             }

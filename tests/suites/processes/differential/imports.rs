@@ -12,8 +12,8 @@ use crate::support::{ClientExt, CommandExt, cli, split_args};
 const COMMON_COMMANDS: &str = "MSETEX 3 a 1 b 2 c 3 NX EX 9000; SET a v IFEQ 1 KEEPTTL GET; SET b 5 IFEQ 2 EX 800; SET c 6 IFEQ 3;
     MSETEX 2 b 7 d 8 KEEPTTL; MSETEX 2 e 1 f 2; MSETEX 1 e 3 PXAT 1 XX";
 
-/// Runs the commands on the oracle, imports its AOF, and compares the keys. The AOF starts with keys that were changed
-/// before their TTL ran out.
+/// Runs the commands on the reference server, imports its AOF, and compares the keys. The AOF starts with keys whose TTL
+/// has long passed, but was removed in time by a later command.
 fn assert_imported(oracle: Oracle, commands: &str) -> io::Result<()> {
     if !oracle.is_installed() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Templates for values that exceed tiny size limits: chunked strings, incrementally built results, and detached ranges.
+//! Templates for values that exceed tiny size limits: chunked strings, incrementally built results, and bulk removals.
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[

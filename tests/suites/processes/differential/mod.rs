@@ -21,11 +21,11 @@ mod streams;
 mod strings;
 mod template;
 
-use run::Run;
+use run::RunConfig;
 use trilith_tests::redis::Oracle;
 use trilith_tests::{Client, ServerOptions};
 
-const PACKED: Run = Run {
+const PACKED_CONFIG: RunConfig = RunConfig {
     oracle: Oracle::Redis,
     families: generator::REDIS_FAMILIES,
     seed: 1,
@@ -34,11 +34,11 @@ const PACKED: Run = Run {
     is_large: false,
     compares_events: false,
 };
-const LARGE: Run = Run {
+const LARGE_CONFIG: RunConfig = RunConfig {
     seed: 3,
     commands: 100_000,
     is_large: true,
-    ..PACKED
+    ..PACKED_CONFIG
 };
 
 /// Runs `test` with connections to an oracle and to this server.
@@ -56,53 +56,53 @@ fn with_servers(oracle: Oracle, test: impl FnOnce([Client; 2])) {
 
 #[test]
 fn replies_match_redis_in_resp2() {
-    PACKED.assert_no_difference();
+    PACKED_CONFIG.assert_no_difference();
 }
 
 #[test]
 fn replies_match_redis_in_resp3() {
-    Run {
+    RunConfig {
         seed: 2,
         protocol: "3",
-        ..PACKED
+        ..PACKED_CONFIG
     }
     .assert_no_difference();
 }
 
 #[test]
 fn large_collections_match_redis_in_resp2() {
-    LARGE.assert_no_difference();
+    LARGE_CONFIG.assert_no_difference();
 }
 
 #[test]
 fn large_collections_match_redis_in_resp3() {
-    Run {
+    RunConfig {
         seed: 4,
         protocol: "3",
-        ..LARGE
+        ..LARGE_CONFIG
     }
     .assert_no_difference();
 }
 
 #[test]
 fn valkey_commands_match_valkey() {
-    Run {
+    RunConfig {
         oracle: Oracle::Valkey,
         families: &[strings::VALKEY],
         commands: 10_000,
         compares_events: true,
-        ..LARGE
+        ..LARGE_CONFIG
     }
     .assert_no_difference();
 }
 
 #[test]
 fn keyspace_events_match_redis() {
-    Run {
+    RunConfig {
         seed: 5,
         commands: 100_000,
         compares_events: true,
-        ..PACKED
+        ..PACKED_CONFIG
     }
     .assert_no_difference();
 }

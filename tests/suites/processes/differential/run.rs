@@ -21,7 +21,7 @@ const MAX_HISTORY: usize = 6;
 const MARKER: [&str; 3] = ["PUBLISH", "__keyspace@mark", ""];
 
 /// The commands and server configuration of a differential test.
-pub struct Run {
+pub struct RunConfig {
     pub oracle: Oracle,
     pub families: &'static [Family],
     pub seed: u64,
@@ -43,7 +43,7 @@ struct Exchange<'a> {
 #[derive(Default)]
 struct Differences(BTreeMap<String, (usize, String)>);
 
-impl Run {
+impl RunConfig {
     pub fn assert_no_difference(&self) {
         if !self.oracle.is_installed() {
             return;

@@ -2,7 +2,7 @@
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[
-    // The arguments of EVAL for a script that runs one command whose reply is exact.
+    // The arguments of EVAL for a script that runs one command whose reply must be identical on both servers.
     ("scripted", "1 $string (GET|INCR|(SET|APPEND) $value|NOSUCHCOMMAND|GET x|WATCH)|1 $key (TYPE|DEL|PERSIST)
                   |1 $hash (HSET $member $value|HMGET <$member>)|1 $set (SADD|SREM|SMISMEMBER) <$member>
                   |1 $list (RPUSH <$member>|LPOP [$count]|LRANGE $index $index|RPOPLPUSH $list|BLPOP 0|BRPOPLPUSH $list 0)

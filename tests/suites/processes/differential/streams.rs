@@ -62,8 +62,10 @@ const NEWER_FIELDS: &str =
 /// `NEWER_FIELDS`.
 pub fn may_differ(args: &[Vec<u8>], expected: &Frame, actual: &Frame) -> bool {
     match &args[0].to_ascii_uppercase()[..] {
-        b"XINFO" | b"XPENDING" => masked(expected) == masked(actual),
-        b"XREADGROUP" => sort_claimed(masked(expected)) == sort_claimed(masked(actual)),
+        b"XINFO" | b"XPENDING" => mask_varying_fields(expected) == mask_varying_fields(actual),
+        b"XREADGROUP" => {
+            sort_claimed(mask_varying_fields(expected)) == sort_claimed(mask_varying_fields(actual))
+        }
         _ => false,
     }
 }
@@ -81,8 +83,8 @@ fn is_one_of(field: &Frame, names: &str) -> bool {
     names.split(' ').any(|name| name.as_bytes() == field.text)
 }
 
-fn masked(frame: &Frame) -> Frame {
-    let mut items: Vec<Frame> = frame.items.iter().map(masked).collect();
+fn mask_varying_fields(frame: &Frame) -> Frame {
+    let mut items: Vec<Frame> = frame.items.iter().map(mask_varying_fields).collect();
     while let Some(at) = items.iter().position(|item| is_one_of(item, NEWER_FIELDS)) {
         items.drain(at..at + 2);
     }

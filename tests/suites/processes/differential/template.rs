@@ -25,9 +25,9 @@ pub enum Template {
     Sequence(Vec<Template>),
     Choice(Vec<Template>),
     Repeated(Box<Template>),
-    Joined(Box<[Template; 2]>),
+    Concat(Box<[Template; 2]>),
     Rule(&'static str),
-    Bound(&'static str),
+    Variable(&'static str),
     Integer(i64, i64),
     Builtin(&'static str),
     End,
@@ -92,14 +92,14 @@ fn parse_part(text: &mut &'static str) -> Template {
         return first;
     };
     *text = rest;
-    Template::Joined([first, parse_part(text)].into())
+    Template::Concat([first, parse_part(text)].into())
 }
 
 fn parse_token(text: &'static str) -> Template {
     let parts = text.split_at_checked(1);
     match parts.filter(|(_, name)| !name.is_empty()) {
         Some(("$", name)) => Template::Rule(name),
-        Some(("@", name)) => Template::Bound(name),
+        Some(("@", name)) => Template::Variable(name),
         Some(("#", name)) => match name.split_once("..") {
             Some((min, max)) => Template::Integer(min.parse().unwrap(), max.parse().unwrap()),
             None => Template::Builtin(name),

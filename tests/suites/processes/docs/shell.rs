@@ -56,10 +56,10 @@ impl Shell {
             printed = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
             // A failure is acceptable only if the page shows its message.
             let matches = example.matches(&printed) && (succeeded || !example.output.is_empty());
-            if !matches && example.is_repeated && !example.is_background() {
+            if !matches && example.is_retried && !example.is_background() {
                 succeeded = self.execute(example, &file);
             }
-            let may_change = example.is_repeated || example.is_background();
+            let may_change = example.is_retried || example.is_background();
             (matches || !may_change).then_some(matches)
         });
         if outcome.is_ok_and(|matches| matches) {

@@ -13,7 +13,7 @@ pub struct Example {
     pub command: String,
     pub output: Vec<String>,
     pub is_varying: bool,
-    pub is_repeated: bool,
+    pub is_retried: bool,
 }
 
 /// Returns the line number, the fence's info string and the text of each line in the code blocks of this language.
@@ -41,7 +41,7 @@ pub fn examples(page: &str) -> Vec<Example> {
                 command: command.to_owned(),
                 output: Vec::new(),
                 is_varying: info.contains(" varying"),
-                is_repeated: info.contains(" eventually"),
+                is_retried: info.contains(" eventually"),
             });
             continue;
         }

@@ -68,7 +68,7 @@ impl CrashTest<'_> {
         };
         let verified = self.verify(&server);
         match &verified {
-            Ok(()) => self.serve(&mut server, trigger),
+            Ok(()) => self.run_load_until_killed(&mut server, trigger),
             Err(error) => assert!(
                 matches!(trigger, KillTrigger::At(..)),
                 "{trigger:?}: {error}\n{}",
@@ -88,14 +88,14 @@ impl CrashTest<'_> {
         verified.is_ok()
     }
 
-    fn serve(&mut self, server: &mut Server, trigger: KillTrigger) {
+    fn run_load_until_killed(&mut self, server: &mut Server, trigger: KillTrigger) {
         let address = server.address();
         thread::scope(|scope| {
             for workload in &mut self.workloads {
                 scope.spawn(move || workload.run(address));
             }
             match trigger {
-                // Keep the handle. Dropping it later sends a second kill, which is harmless.
+                // Dropping `server` later sends a second SIGKILL, which is harmless.
                 KillTrigger::After(delay) => {
                     thread::sleep(delay);
                     server.kill_now().unwrap();
@@ -124,7 +124,7 @@ impl CrashTest<'_> {
         let keys: usize = self.workloads.iter().map(Workload::key_count).sum();
         let expected = Reply::Integer(keys as i64);
         let start = Instant::now();
-        // Expired keys are counted until they are removed.
+        // DBSIZE includes expired keys until they are removed, so retry.
         loop {
             let size = client.call(&["DBSIZE"])?;
             if size == expected {

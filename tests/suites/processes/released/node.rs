@@ -42,7 +42,7 @@ fn a_node_that_was_stopped_has_every_key_user_and_setting() -> io::Result<()> {
 }
 
 #[test]
-fn a_node_that_was_killed_has_all_that_it_acknowledged() -> io::Result<()> {
+fn a_node_that_was_killed_has_every_acknowledged_write() -> io::Result<()> {
     for version in versions() {
         let root = tempfile::tempdir()?;
         let data = unpack(&version, "killed", root.path());

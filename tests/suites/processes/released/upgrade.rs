@@ -25,7 +25,7 @@ const RELEASED_COMMITS: [&str; 3] = [
     "306bd34eabab4b7d3bad463106521c89502e3832",
 ];
 
-/// The semantics version that introduced collections, databases and scripts.
+/// The version of the log entries' semantics that introduced collections, databases and scripts.
 const TYPES_SEMANTICS: u8 = 3;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -55,8 +55,8 @@ pub fn rejects_new_types(client: &mut Client) -> bool {
     matches!(client.call(&["SADD", "upgraded", "no"]), Ok(Reply::Error(text)) if text.contains("upgrade"))
 }
 
-/// The semantics that a node's cluster has adopted.
-fn semantics(client: &mut Client) -> io::Result<u8> {
+/// Returns the semantics version that a node's cluster has adopted.
+fn semantics_version(client: &mut Client) -> io::Result<u8> {
     let Reply::Bulk(info) = client.call(&["INFO", "cluster"])? else {
         return Err(io::Error::other("INFO was rejected"));
     };
@@ -70,7 +70,7 @@ fn semantics(client: &mut Client) -> io::Result<u8> {
 /// Waits until a node reports that its cluster's upgrade is complete.
 pub fn await_newest_semantics(client: &mut Client) -> io::Result<()> {
     poll_for("the newest semantics", TIMEOUT, || {
-        (semantics(client).ok()? == SEMANTICS).then_some(())
+        (semantics_version(client).ok()? == SEMANTICS).then_some(())
     })
 }
 
@@ -161,9 +161,9 @@ fn assert_no_protocol_errors(cluster: &Cluster) {
 }
 
 fn upgrade(cluster: &mut Cluster, node: usize) -> io::Result<()> {
-    // This node is not upgraded yet, so no node may accept a command that it could not apply. Semantics 5 added no
-    // commands.
-    if semantics(&mut cluster.connect(node)?)? < METERED_SINCE {
+    // This node is not upgraded yet, so no node may accept a command that it could not apply. Semantics version 5
+    // added no commands.
+    if semantics_version(&mut cluster.connect(node)?)? < METERED_SINCE {
         let lines = "HSETEX @ EX 99 FIELDS 1 f v; SET @ v IFNE w; BITOP ONE @ @; XADD @ ACKED MAXLEN 1 * f v; \
                      EVAL return(redis.call('HSETEX',KEYS[1],'EX',99,'FIELDS',1,'f','v')) 1 @";
         for other in cluster.running() {
@@ -186,7 +186,7 @@ fn a_single_node_accepts_the_new_types_immediately() -> io::Result<()> {
             let server = Server::start(&unpack(&version, name, root.path()))?;
             let mut client = server.connect()?;
             assert!(accepts_new_types(&mut client), "{name}");
-            assert_eq!(semantics(&mut client)?, SEMANTICS, "{name}");
+            assert_eq!(semantics_version(&mut client)?, SEMANTICS, "{name}");
         }
     }
     Ok(())
@@ -198,7 +198,7 @@ fn upgrade_cluster(program: &Path) -> io::Result<()> {
     let old = ServerOptions::default().program(program);
     let options = ClusterOptions::default().concurrent_moves(64);
     let mut cluster = options.server(old.clone()).start(root.path())?;
-    let before = semantics(&mut cluster.connect(0)?)?;
+    let before = semantics_version(&mut cluster.connect(0)?)?;
     assert!(before < SEMANTICS, "{} is not older", program.display());
     let has_types = before >= TYPES_SEMANTICS;
     upgrade(&mut cluster, 0)?;
@@ -211,7 +211,7 @@ fn upgrade_cluster(program: &Path) -> io::Result<()> {
         cluster.await_converged(TIMEOUT)?;
         for node in [2, 3] {
             let mut client = cluster.connect(0)?;
-            assert_eq!(semantics(&mut client)?, before);
+            assert_eq!(semantics_version(&mut client)?, before);
             assert_eq!(rejects_new_types(&mut client), !has_types);
             upgrade(cluster, node)?;
         }

@@ -98,7 +98,7 @@ fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
                     let plain = client.execute(&format!("PUBLISH news plain{round}"));
                     assert_eq!(&plain, receivers);
                     assert_eq!(&client.call(&["EVAL", SCRIPT, "0"]).unwrap(), receivers);
-                    // With `WATCH` the transaction is logged as effects, and otherwise as commands.
+                    // With `WATCH` the log records the transaction's resulting writes, and otherwise its commands.
                     client.execute(["UNWATCH", "WATCH unused"][round % 2]);
                     for line in ["MULTI", "PUBLISH news begin", "PUBLISH news end"] {
                         client.execute(line);
@@ -157,7 +157,7 @@ fn a_drained_node_disconnects_its_subscribers_and_still_publishes_and_counts_key
     for line in ["SET a 1", "SELECT 2", "SET b 1 EX 1000", "SET c 1"] {
         client.execute(line);
     }
-    let drained = cluster.trilith(0, &["drain", cluster.id(3)]).unwrap();
+    let drained = cluster.run_cli(0, &["drain", cluster.id(3)]).unwrap();
     assert!(drained.status.success(), "{drained:?}");
     subscriber.set_timeout(TIMEOUT).unwrap();
     let error = subscriber.receive().unwrap_err();

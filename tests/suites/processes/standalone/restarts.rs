@@ -74,7 +74,7 @@ fn readiness_counts_voters_and_not_learners() {
     for learner in learners {
         cluster.kill(learner).unwrap();
     }
-    // The meta range, in which all five vote, still has no majority.
+    // The voters become ready although the meta range, in which all five nodes vote, still has no majority.
     cluster.restart(voters[1]).unwrap();
     await_readiness(&cluster, voters[0], "ready");
     await_readiness(&cluster, voters[1], "ready");

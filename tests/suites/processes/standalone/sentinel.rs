@@ -256,7 +256,7 @@ fn writes_continue_when_the_successor_dies_during_a_failover() {
     }
     nodes.cluster.kill(2).unwrap();
 
-    // A transfer to a dead node stalls writes for 800 ms. A dozen attempts would fit in the failover's timeout.
+    // Each leadership transfer to a dead node stalls writes for 800 ms. Unlimited retries would cause a dozen stalls.
     let mut stalls = 0;
     while !failover.is_finished() {
         let started = Instant::now();

@@ -1,4 +1,4 @@
-//! Helpers that several suites share. Unlike those of the rig, most of them panic instead of returning an error.
+//! Helpers that several suites share. Unlike the harness in tests/rig, most of them panic instead of returning an error.
 
 pub mod cli;
 mod client;

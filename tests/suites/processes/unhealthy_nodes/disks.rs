@@ -141,7 +141,7 @@ impl Disks {
         self.slow_down(pid, call, HANG_DELAY);
     }
 
-    pub fn repair(&self, pid: u32, call: Syscall) {
+    pub fn clear_delay(&self, pid: u32, call: Syscall) {
         self.slow_down(pid, call, Duration::ZERO);
     }
 }

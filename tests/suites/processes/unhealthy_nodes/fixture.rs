@@ -51,7 +51,7 @@ impl Nodes {
     }
 
     /// Starts three nodes behind proxies that can cut the links between them.
-    pub fn behind(proxies: &Proxies, mode: Mode, server: ServerOptions) -> Self {
+    pub fn start_proxied(proxies: &Proxies, mode: Mode, server: ServerOptions) -> Self {
         let cluster = ClusterOptions::default().machines(proxies.machines());
         Self::start_with(mode, 3, server.appendfsync("everysec"), cluster)
     }

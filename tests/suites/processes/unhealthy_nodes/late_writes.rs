@@ -17,7 +17,7 @@ use super::*;
 use crate::cluster_faults::proxies::Proxies;
 use crate::support::{ClientExt, CommandExt};
 
-/// Longer than the gap between ticks from which a process detects that it was suspended.
+/// Long enough for a node to detect, from the gap between its timer ticks, that it was suspended.
 const FREEZE: Duration = Duration::from_secs(2);
 /// Longer than the time for which an ACL change waits for a leader, or is retried.
 const LONG_FREEZE: Duration = Duration::from_secs(6);
@@ -53,7 +53,7 @@ impl Target {
     }
 
     /// Sends the write of the old value. Returns a range with one element per expected reply.
-    fn send_old(&self, client: &mut Client) -> Range<usize> {
+    fn send_old_write(&self, client: &mut Client) -> Range<usize> {
         let key = self.0.as_str();
         let script = "return redis.call('SET', KEYS[1], 'paid')";
         let commands = match self.1 {
@@ -77,7 +77,7 @@ impl Target {
     }
 
     #[track_caller]
-    fn assert_new(&self, nodes: &Nodes, node: usize) {
+    fn assert_has_new_value(&self, nodes: &Nodes, node: usize) {
         let read = match self.1 {
             WriteKind::Push | WriteKind::BlockingPop => format!("LINDEX {} -1", self.0),
             _ => format!("GET {}", self.0),
@@ -99,15 +99,15 @@ fn connect_all(nodes: &Nodes, node: usize) -> Vec<Client> {
 /// Sends the old writes, and closes the connections.
 fn abandon_writes(targets: &[Target], clients: impl IntoIterator<Item = Client>) {
     for (target, mut client) in targets.iter().zip(clients) {
-        target.send_old(&mut client);
+        target.send_old_write(&mut client);
     }
 }
 
-/// Sends more than the socket of a frozen node holds, so that the end of the stream waits in the client's kernel.
+/// Overfills a suspended node's socket buffer, so that the client's FIN stays queued in the client's kernel.
 fn abandon_long_pipeline(nodes: &Nodes, node: usize, first: WriteKind) -> Target {
     let target = Target(format!("long-{node}-{}", first as u8), first);
     let mut client = nodes.connect(node).unwrap();
-    target.send_old(&mut client);
+    target.send_old_write(&mut client);
     let (mut stream, _) = client.split();
     stream.set_nonblocking(true).unwrap();
     // The node waits for a retransmission only in the middle of a request, so make the requests long.
@@ -129,7 +129,7 @@ fn assert_not_overwritten<'a>(
     nodes.await_health();
     nodes.await_writable(node);
     for target in targets {
-        target.assert_new(nodes, node);
+        target.assert_has_new_value(nodes, node);
     }
 }
 
@@ -284,7 +284,7 @@ fn writes_abandoned_during_a_slow_start_are_dropped() {
 
 /// Sends all old writes before reading any reply, and returns how many had an unknown outcome.
 fn count_unknown(targets: &[Target], mut clients: Vec<Client>) -> usize {
-    let send = |(target, client): (&Target, &mut Client)| target.send_old(client);
+    let send = |(target, client): (&Target, &mut Client)| target.send_old_write(client);
     let counts = Vec::from_iter(targets.iter().zip(&mut clients).map(send));
     let is_unknown = |(replies, client): (Range<usize>, &mut Client)| {
         let last = replies.filter_map(|_| client.receive().ok()).last();
@@ -319,7 +319,7 @@ fn check_partition(nodes: &Nodes, proxies: &Proxies, node: usize, round: usize) 
 fn writes_delayed_by_a_partition_do_not_overwrite_later_ones() {
     in_both_modes(|mode| {
         let proxies = Proxies::new(3).unwrap();
-        let nodes = Nodes::behind(&proxies, mode, ServerOptions::default());
+        let nodes = Nodes::start_proxied(&proxies, mode, ServerOptions::default());
         let mut rounds = 0..;
         for node in if is_long() { &[1, 0][..] } else { &[1] } {
             // On a busy machine, the node may notice the partition before the writes arrive.
@@ -340,7 +340,7 @@ fn a_half_closed_client_gets_its_replies_from_a_healthy_node() {
         stream.shutdown(Shutdown::Write).unwrap();
         [(); 2].map(|()| replies.receive().ok()) == [Some(Reply::ok()), Some(Reply::Integer(2))]
     };
-    // A process that a busy machine has not scheduled for a second counts as suspended.
+    // Retry: on a busy machine, a node that is not scheduled for a second assumes that it was suspended.
     for node in 0..3 {
         wait_for("ten replies in a row", || (0..10).all(|_| is_served(node)));
     }

@@ -8,10 +8,10 @@
 mod disks;
 mod fixture;
 mod late_writes;
-mod lineage;
 mod load;
 mod readiness;
 mod replacement;
+mod stale_copies;
 mod stalls;
 
 use std::thread;

@@ -43,7 +43,7 @@ fn await_quorum(nodes: &Nodes, node: usize, prefix: &str) {
 #[test]
 fn a_follower_cut_off_from_only_the_leader_becomes_unready() {
     let proxies = Proxies::new(3).unwrap();
-    let nodes = Nodes::behind(&proxies, Mode::Standalone, ServerOptions::default());
+    let nodes = Nodes::start_proxied(&proxies, Mode::Standalone, ServerOptions::default());
     proxies.cut_link(0, 1);
     let body = nodes.await_readiness(1, "cut off");
     body.assert_contains(&[nodes.id(0)]);
@@ -64,7 +64,7 @@ fn a_follower_cut_off_from_only_the_leader_becomes_unready() {
 #[test]
 fn the_node_that_reaches_both_ends_of_a_broken_link_stays_ready() {
     let proxies = Proxies::new(3).unwrap();
-    let nodes = Nodes::behind(&proxies, Mode::Cluster, ServerOptions::default());
+    let nodes = Nodes::start_proxied(&proxies, Mode::Cluster, ServerOptions::default());
     proxies.cut_link(0, 1);
     for node in [0, 1] {
         nodes.await_readiness(node, "cut off");
@@ -145,7 +145,7 @@ fn ckquorum_promises_a_failover_only_while_one_is_possible() {
     await_quorum(&nodes, 0, "NOQUORUM 1 usable");
     await_flags(&nodes, 0, 2, "s_down,sentinel,disconnected");
 
-    disks.repair(nodes.pid(1), Syscall::Sync);
+    disks.clear_delay(nodes.pid(1), Syscall::Sync);
     await_quorum(&nodes, 0, NO_FAILOVER);
     nodes.restart(2);
     await_quorum(&nodes, 0, FAILOVER);

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith_tests::Reply;
-use trilith_tests::cluster::trilith;
+use trilith_tests::cluster::run_cluster_cli;
 
 use super::fixture::Nodes;
-use super::lineage::await_failure;
 use super::load::Load;
+use super::stale_copies::await_failure;
 use super::*;
 use crate::support::TextExt;
 
@@ -49,7 +49,7 @@ fn a_new_node_at_a_dead_members_address_suggests_the_remove_command() {
         assert_throughout("it is not ready", period, || !nodes.is_ready(1));
 
         wait_for("the removal", || {
-            let output = nodes.trilith(0, &["remove", &dead, "--yes"]).unwrap();
+            let output = nodes.run_cli(0, &["remove", &dead, "--yes"]).unwrap();
             output.status.success()
         });
         nodes.await_readiness(1, "ready");
@@ -92,7 +92,7 @@ fn recover_first_key(nodes: &mut Nodes, path: &Path) -> Reply {
     nodes.kill_all().unwrap();
     let server = nodes.options.clone().start(path).unwrap();
     let read = poll_for("a recovery", TIMEOUT, || {
-        trilith(&["recover", "all", "--yes"], &server.address().to_string()).unwrap();
+        run_cluster_cli(&["recover", "all", "--yes"], &server.address().to_string()).unwrap();
         let reply = server.connect().ok()?.call(&["GET", "first"]).ok()?;
         (!matches!(reply, Reply::Error(_))).then_some(reply)
     });
@@ -114,7 +114,7 @@ fn four_nodes_heal_after_a_kill_and_survive_another() {
         nodes.kill(1).unwrap();
         nodes.await_writable(2);
         load.verify(&nodes, 3);
-        // Another replacement would lower N.
+        // The second dead member is not replaced, because that would leave fewer than N members.
         let has_three = || nodes.members(2).len() == 3;
         assert_throughout("three are members", Duration::from_secs(6), has_three);
     });

@@ -54,7 +54,7 @@ fn check_stall(nodes: &Nodes, load: &Load, disks: &Disks, (node, call): (usize, 
     wait_for("the handover", || led_count() == ranges);
     load.await_progress(&others);
     load.verify(nodes, others[0]);
-    disks.repair(nodes.pid(node), call);
+    disks.clear_delay(nodes.pid(node), call);
     await_recovery(nodes, node);
     load.await_progress(&[node]);
     load.verify(nodes, node);
@@ -81,7 +81,7 @@ fn writes_continue_while_a_node_hangs_in_a_sync() {
     }
 }
 
-/// The threads that serve clients also write the WAL, and a small machine has only one of them.
+/// The threads that serve clients also write the WAL, so a hung write may block a small machine's only such thread.
 #[test]
 fn writes_continue_while_a_node_hangs_in_a_write() {
     let counts: &[&str] = if is_long() { &["1", "2", "4"] } else { &["1"] };
@@ -92,13 +92,13 @@ fn writes_continue_while_a_node_hangs_in_a_write() {
     }
 }
 
-/// A hung write can have the same effect as the cut link, if its thread also serves the connection to that follower.
+/// The cut link simulates a hung write that blocks the thread which also serves the connection to that follower.
 #[test]
 fn a_stalled_leader_hands_over_although_it_reaches_only_one_follower() {
     let Some(disks) = Disks::new() else { return };
     let proxies = Proxies::new(3).unwrap();
     let server = disks.server_options().arguments(["--stall-timeout", "2"]);
-    let nodes = Nodes::behind(&proxies, Mode::Standalone, server);
+    let nodes = Nodes::start_proxied(&proxies, Mode::Standalone, server);
     let load = Load::start(&nodes);
     proxies.cut_link(0, 1);
     disks.hang(nodes.pid(0), Syscall::Sync);
@@ -137,7 +137,7 @@ fn cold_keys_are_served_while_their_leader_hangs_in_a_read() {
         for (key, node) in keys[15..].iter().zip([0, 1, 2].into_iter().cycle()) {
             assert_eq!(nodes.retry(node, &format!("GET {key}")), Reply::bulk("41"));
         }
-        disks.repair(nodes.pid(0), Syscall::Read);
+        disks.clear_delay(nodes.pid(0), Syscall::Read);
         await_recovery(&nodes, 0);
         for (key, reply) in keys.iter().zip(replies) {
             let value = text(nodes.retry(0, &format!("GET {key}")));
@@ -201,7 +201,7 @@ fn waiting_clients_of_a_stalled_follower_are_served_or_disconnected() {
     assert!(text(nodes.call(1, "SUBSCRIBE news")).starts_with("TRYAGAIN"));
     assert_eq!(nodes.retry(1, "GET cached"), Reply::bulk("new"));
 
-    disks.repair(nodes.pid(1), Syscall::Sync);
+    disks.clear_delay(nodes.pid(1), Syscall::Sync);
     await_recovery(&nodes, 1);
     let mut subscriber = Waiter::new(&nodes, 1, "SUBSCRIBE news", "news");
     nodes.retry(0, "PUBLISH news recovered");
@@ -218,7 +218,7 @@ fn a_single_node_reports_its_stall_and_completes_the_write_afterwards() {
             disks.hang(nodes.pid(0), call);
             client.send(b"INCR count\r\n").unwrap();
             await_stall(&nodes, 0, action);
-            disks.repair(nodes.pid(0), call);
+            disks.clear_delay(nodes.pid(0), call);
             assert!(matches!(client.receive().unwrap(), Reply::Integer(_)));
             await_recovery(&nodes, 0);
         }

@@ -84,7 +84,7 @@ impl Writer for HostWriter {
 
 impl Appender {
     /// Invalidates this writer, because its object was reopened, replaced or removed.
-    pub(super) fn retire(&self) {
+    pub(super) fn invalidate(&self) {
         let detail = "the file was reopened or removed";
         let error = Error::new(ErrorKind::Closed, "writing", detail).on(self.file.object());
         let waiting = {

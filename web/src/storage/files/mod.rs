@@ -47,9 +47,9 @@ struct Entry {
 
 impl Entry {
     /// Invalidates the object's writer, if any.
-    fn retire(&self) {
+    fn invalidate(&self) {
         if let Some(writer) = self.writer.take().upgrade() {
-            writer.retire();
+            writer.invalidate();
         }
     }
 }
@@ -174,7 +174,7 @@ impl HostFiles {
         self.check_loaded()?;
         object.check_name()?;
         if let Some(previous) = self.entry(&object) {
-            previous.retire();
+            previous.invalidate();
         }
         let handle = resolve(self.0.host.create(&name_of(&object))).await;
         let handle =
@@ -190,7 +190,7 @@ impl HostFiles {
         const OPERATION: &str = "reopening the file";
         self.check_loaded()?;
         let (file, entry) = self.file(&object, OPERATION).await?;
-        entry.retire();
+        entry.invalidate();
         let len = file.written.get();
         if len < truncate_at {
             let detail = format!("file is truncated: {len} bytes, expected {truncate_at}");
@@ -215,7 +215,7 @@ impl HostFiles {
         self.check_loaded()?;
         to.check_name()?;
         if let Some(previous) = self.entry(&to) {
-            previous.retire();
+            previous.invalidate();
         }
         let result = resolve(self.0.host.rename(&name_of(&from), &name_of(&to))).await;
         result.map_err(|thrown| host_error("renaming the file", &thrown).on(from.clone()))?;
@@ -235,7 +235,7 @@ impl HostFiles {
             let Some(entry) = self.0.objects.borrow_mut().remove(&object) else {
                 continue;
             };
-            entry.retire();
+            entry.invalidate();
             match resolve(self.0.host.remove(&name_of(&object))).await {
                 Err(thrown) if host_error("", &thrown).kind() != ErrorKind::Missing => {
                     return Err(host_error("removing the file", &thrown).on(object));

@@ -20,7 +20,7 @@ pub(super) fn object_of(name: &str) -> Option<Object> {
     }
     let (stem, extension) = name.split_once('.')?;
     let id = stem.parse().ok()?;
-    // An object has exactly one name: `12` and `+00012` are not the store's.
+    // Accept only the canonical, zero-padded name: `12` and `+00012` do not belong to the store.
     if format!("{id:06}") != stem {
         return None;
     }

@@ -15,7 +15,7 @@ use super::failure::Failure;
 use super::failure::operation::{BLOCKED, DELETED, REJECTED, VERSION_CHANGE};
 use super::observer::Observer;
 use super::transaction::{Mode, STORE_NAMES, Transaction, result_of};
-use crate::host::{Slot, SlotSender, WebRuntime, global, property, runtime::Sleep, slot};
+use crate::host::{Receiver, Sender, WebRuntime, channel, global, property, runtime::Sleep};
 
 /// The database's schema version. It must never be raised, because other open tabs could not follow an upgrade.
 const VERSION: u32 = 1;
@@ -35,7 +35,7 @@ pub(super) struct Connection {
     fatal_error: RefCell<Option<Error>>,
     identity: Cell<Option<u128>>,
     /// Tasks waiting for the reconnection in progress.
-    reopening: RefCell<Vec<SlotSender<Result<(), Failure>>>>,
+    reopening: RefCell<Vec<Sender<Result<(), Failure>>>>,
     pub(super) observer: Observer,
 }
 
@@ -90,7 +90,7 @@ impl Connection {
     /// Notifies the observer and closes permanently, because the database was deleted or taken over.
     pub(super) fn mark_lost(&self, error: &Error) {
         if self.fatal_error.borrow().is_none() {
-            self.observer.lost(error);
+            self.observer.on_lost(error);
         }
         self.close(error.clone());
     }
@@ -113,16 +113,16 @@ impl Connection {
     }
 
     /// Reopens the same database. Concurrent callers share one attempt, which continues even if none of them awaits it.
-    pub(super) fn reopen(self: &Rc<Self>) -> Slot<Result<(), Failure>> {
-        let (done, sender) = slot();
+    pub(super) fn reopen(self: &Rc<Self>) -> Receiver<Result<(), Failure>> {
+        let (done, sender) = channel();
         let mut waiting = self.reopening.borrow_mut();
         waiting.push(sender);
         if waiting.len() == 1 {
-            self.observer.reconnecting();
+            self.observer.on_reconnecting();
             let this = self.clone();
             wasm_bindgen_futures::spawn_local(async move {
                 let result = this.retry_opening().await;
-                this.observer.reconnected();
+                this.observer.on_reconnected();
                 for sender in this.reopening.take() {
                     sender.set(result.clone());
                 }
@@ -144,9 +144,9 @@ impl Connection {
             let Err(error) = self.reconnect().await else {
                 return Ok(());
             };
-            let is_rejected = error.doing() == REJECTED && error.kind() == ErrorKind::Failed;
+            let is_rejected = error.operation() == REJECTED && error.kind() == ErrorKind::Failed;
             if !is_rejected || runtime.monotonic() + backoff > deadline {
-                if error.doing() == DELETED {
+                if error.operation() == DELETED {
                     self.mark_lost(&error);
                 }
                 return Err(Failure::Fatal(error));
@@ -167,7 +167,7 @@ impl Connection {
 
     async fn connect(self: &Rc<Self>, may_create: bool) -> Result<()> {
         let request = open_request(&self.name)?;
-        let (opened, sender) = slot();
+        let (opened, sender) = channel();
         let is_new = Rc::new(Cell::new(false));
         let on_success = {
             let (request, sender) = (request.clone(), sender.clone());
@@ -207,10 +207,10 @@ impl Connection {
             Ok(Err(error)) => return Err(open_error(error.dyn_ref())),
             Err(error) => return Err(open_error(error.as_ref())),
         };
-        self.adopt(database)
+        self.set_database(database)
     }
 
-    fn adopt(self: &Rc<Self>, database: IdbDatabase) -> Result<()> {
+    fn set_database(self: &Rc<Self>, database: IdbDatabase) -> Result<()> {
         let handler = |handle: fn(&Rc<Self>)| {
             let this = Rc::downgrade(self);
             Closure::<dyn FnMut()>::new(move || this.upgrade().iter().for_each(handle))
@@ -336,7 +336,7 @@ fn close_when_opened(request: &IdbOpenDbRequest) {
     request.set_onupgradeneeded(Some(abort.unchecked_ref()));
 }
 
-async fn with_timeout<T>(mut wait: Slot<T>, timeout: Duration) -> Option<T> {
+async fn with_timeout<T>(mut wait: Receiver<T>, timeout: Duration) -> Option<T> {
     let mut sleep = Sleep::new(timeout);
     std::future::poll_fn(|context| {
         if let Poll::Ready(value) = Pin::new(&mut wait).poll(context) {

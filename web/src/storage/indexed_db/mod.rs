@@ -1,7 +1,7 @@
 //! A store in an IndexedDB database of the browser.
 //!
 //! ```text
-//! store     "meta" -> the blob · "identity" -> 16 random bytes · "owner", "lease" -> see `owner`
+//! store     "meta" -> the manifest · "identity" -> 16 random bytes · "owner", "lease" -> see `owner`
 //! objects   name -> [file, length]
 //! rows      [file, offset] -> Uint8Array, 128 KiB at most
 //! ```
@@ -41,7 +41,7 @@ pub(crate) use failure::operation;
 pub use read::RowReader;
 pub use write::{DurabilityFuture, RowWriter};
 
-use crate::host::{Slot, SlotSender, WebLock, slot};
+use crate::host::{Receiver, Sender, WebLock, channel};
 use connection::Connection;
 use failure::Failure;
 use observer::Observer;
@@ -86,13 +86,13 @@ fn object_of(name: &str) -> Option<Object> {
 }
 
 /// A queued group of requests, whose result a task awaits.
-struct Change {
+struct RequestJob {
     requests: Vec<Request>,
     mode: Mode,
-    done: SlotSender<Result<(), Failure>>,
+    done: Sender<Result<(), Failure>>,
 }
 
-impl Job for Change {
+impl Job for RequestJob {
     fn plan(&self, requests: &mut Vec<Request>) -> Mode {
         requests.extend(self.requests.iter().cloned());
         self.mode
@@ -141,13 +141,13 @@ impl IndexedDb {
     }
 
     /// Returns the number of committed transactions.
-    pub fn committed(&self) -> u64 {
-        self.0.queue.committed.get()
+    pub fn commit_count(&self) -> u64 {
+        self.0.queue.commit_count.get()
     }
 
-    fn submit(&self, requests: Vec<Request>, mode: Mode) -> Slot<Result<(), Failure>> {
-        let (result, done) = slot();
-        self.0.queue.add(Rc::new(Change {
+    fn submit(&self, requests: Vec<Request>, mode: Mode) -> Receiver<Result<(), Failure>> {
+        let (result, done) = channel();
+        self.0.queue.add(Rc::new(RequestJob {
             requests,
             mode,
             done,
@@ -189,7 +189,7 @@ impl IndexedDb {
         // The object was removed or replaced while the caller waited, so no transaction would ever complete this writer's
         // appends.
         if file.removed.get() {
-            file.retire_writer();
+            file.invalidate_writer();
         }
         writer
     }
@@ -255,7 +255,7 @@ impl IndexedDb {
         const OPERATION: &str = "reopening the file";
         self.check_loaded()?;
         let file = self.find(&object, OPERATION)?;
-        file.retire_writer();
+        file.invalidate_writer();
         // A barrier: once this empty change completes, all earlier ones have committed or failed.
         let _ = self.submit(Vec::new(), Mode::Relaxed).await;
         let len = file.len.get();

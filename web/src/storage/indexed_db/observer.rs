@@ -39,24 +39,24 @@ impl Observer {
         u128::from_str_radix(&property(&self.0, "identity").as_string()?, 16).ok()
     }
 
-    pub(super) fn claimed(&self, identity: u128, token: &str, previous: JsValue) {
+    pub(super) fn on_claimed(&self, identity: u128, token: &str, previous: JsValue) {
         let identity = format!("{identity:032x}");
         self.call("claimed", &[identity.into(), token.into(), previous]);
     }
 
-    pub(super) fn checking(&self, transaction: &IdbTransaction) {
+    pub(super) fn on_token_check(&self, transaction: &IdbTransaction) {
         self.call("checking", &[transaction.into()]);
     }
 
-    pub(super) fn reconnecting(&self) {
+    pub(super) fn on_reconnecting(&self) {
         self.call("reconnecting", &[]);
     }
 
-    pub(super) fn reconnected(&self) {
+    pub(super) fn on_reconnected(&self) {
         self.call("reconnected", &[]);
     }
 
-    pub(super) fn lost(&self, error: &Error) {
+    pub(super) fn on_lost(&self, error: &Error) {
         self.call("lost", &[crate::error::to_js(error)]);
     }
 

@@ -1,13 +1,13 @@
 //! Fencing: only the store that opened the database last can write to it, regardless of Web Locks.
 //!
-//! A store puts a random token into the database before it reads anything, and a write transaction checks that token
-//! first. The check makes a small transaction a third slower, so in a burst of writes one check is a lease for the
-//! transactions that begin shortly after it. The lease is recorded in the database, and a successor waits it out.
-//! Transactions run in the order in which they began, so the successor then reads all that the lease covered.
+//! A store writes a random token to the database before it reads anything, and a write transaction checks that token
+//! first. The check makes a small transaction a third slower, so during a burst of writes one check grants a lease: the
+//! transactions that begin shortly after it skip the check. The lease is recorded in the database, and the next owner waits
+//! until it expires. Transactions run in the order in which they began, so that owner then sees every write of the lease.
 //!
 //! The lease assumes that all tabs read the same wall clock, and that the browser queues a transaction within 100 ms of
-//! its creation. Fencing by occupying the old owner's next row would need no clock, but appends rewrite their last row,
-//! and the row would have to stay for as long as a frozen tab may wake up.
+//! its creation. A new owner could instead fence without a clock, by inserting the row that the old owner would write next.
+//! But appends rewrite their last row, and the fencing row would have to stay for as long as a frozen tab may wake up.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -53,7 +53,7 @@ pub(super) struct Owner {
     connection: Rc<Connection>,
     token: String,
     /// False while the quota leaves no space for the token, in which case the database has no token.
-    is_stored: Cell<bool>,
+    is_token_stored: Cell<bool>,
     lease_start: Cell<Option<Timestamp>>,
     last_check: Cell<Option<Timestamp>>,
 }
@@ -63,7 +63,7 @@ impl Owner {
         Self {
             connection,
             token: format!("{:016x}{:016x}", WebRuntime.seed(), WebRuntime.seed()),
-            is_stored: Cell::new(false),
+            is_token_stored: Cell::new(false),
             lease_start: Cell::new(None),
             last_check: Cell::new(None),
         }
@@ -78,7 +78,7 @@ impl Owner {
         };
         let identity = self.connection.identity().unwrap_or_default();
         let observer = &self.connection.observer;
-        observer.claimed(identity, &self.token, previous);
+        observer.on_claimed(identity, &self.token, previous);
         let age = lease_start.map(|start| self.now().wall.saturating_sub(start));
         if let Some(remaining) = age.and_then(|age| LEASE_EXPIRY.checked_sub(age)) {
             observer.sleep(remaining).await;
@@ -96,7 +96,7 @@ impl Owner {
             transaction.delete(OWNER_KEY)?;
         }
         transaction.commit().await?;
-        self.is_stored.set(has_space);
+        self.is_token_stored.set(has_space);
         let lease_start_ms = result_of(&lease)?.as_f64();
         let lease_start = lease_start_ms.map(|ms| Duration::from_millis(ms as u64));
         Ok((result_of(&previous)?, lease_start))
@@ -110,7 +110,7 @@ impl Owner {
         issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let transaction = self.connection.begin(mode)?;
-        // Read the clocks only after `begin` has fixed the transaction's position in the order.
+        // Read the clocks only after `begin` has fixed the transaction's position in the execution order.
         if kind == WriteKind::Manifest || !self.is_within(self.lease_start.get(), LEASE_DURATION) {
             return self.write_checked(transaction, kind, issue).await;
         }
@@ -130,7 +130,9 @@ impl Owner {
         issue: &dyn Fn(&Transaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         self.lease_start.set(None);
-        self.connection.observer.checking(transaction.as_ref());
+        self.connection
+            .observer
+            .on_token_check(transaction.as_ref());
         self.check_token(&transaction).await?;
         if kind == WriteKind::Deletion {
             return transaction.commit_with(issue).await;
@@ -139,7 +141,7 @@ impl Owner {
         let is_burst = self.is_within(self.last_check.replace(Some(now)), LEASE_EXPIRY);
         let lease_start = (is_burst && kind == WriteKind::Data).then_some(now);
         let issue_all = |transaction: &Transaction| {
-            if !self.is_stored.get() {
+            if !self.is_token_stored.get() {
                 transaction.put(OWNER_KEY, &self.token.as_str().into())?;
             }
             if let Some(start) = lease_start {
@@ -150,7 +152,7 @@ impl Owner {
             issue(transaction)
         };
         transaction.commit_with(&issue_all).await?;
-        self.is_stored.set(true);
+        self.is_token_stored.set(true);
         self.lease_start.set(lease_start);
         Ok(())
     }
@@ -160,7 +162,7 @@ impl Owner {
         let request = transaction.get(OWNER_KEY)?;
         transaction.await_results(&request).await?;
         let found = result_of(&request)?.as_string();
-        if found.map_or(!self.is_stored.get(), |token| token == self.token) {
+        if found.map_or(!self.is_token_stored.get(), |token| token == self.token) {
             return Ok(());
         }
         let detail = "another tab or worker has taken over the store";

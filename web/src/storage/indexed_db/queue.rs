@@ -62,7 +62,7 @@ pub(super) struct Queue {
     /// Whether the quota was exceeded, and no full-size row has been written since.
     pub(super) is_low_on_space: Cell<bool>,
     /// The number of committed transactions.
-    pub(super) committed: Cell<u64>,
+    pub(super) commit_count: Cell<u64>,
 }
 
 impl Queue {
@@ -73,7 +73,7 @@ impl Queue {
             jobs: RefCell::default(),
             running: Cell::new(false),
             is_low_on_space: Cell::new(false),
-            committed: Cell::new(0),
+            commit_count: Cell::new(0),
         }
     }
 
@@ -143,7 +143,7 @@ impl Queue {
     async fn try_write(&self, requests: &[Request], mode: Mode) -> Result<(), Failure> {
         let issue = |transaction: &Transaction| issue_all(requests, transaction);
         self.owner.write(mode, kind_of(requests), &issue).await?;
-        self.committed.set(self.committed.get() + 1);
+        self.commit_count.set(self.commit_count.get() + 1);
         Ok(())
     }
 }

@@ -104,7 +104,7 @@ impl RowReader {
         let range = row_range(self.file.id, first, Some(end - 1))?;
         let request = transaction.store(ROWS)?.get_all_with_key(&range)?;
         transaction.await_results(&request).await?;
-        // Fragments are not among `starts`, so the offsets follow from the lengths.
+        // `starts` omits fragments (short rows of recent appends), so compute the offsets from the row lengths.
         let mut expected = starts.iter().peekable();
         let mut rows = Vec::new();
         let mut at = first;

@@ -11,13 +11,13 @@ use super::queue::{Job, Queue, Request};
 use super::transaction::Mode;
 use super::write::Appender;
 
-/// Larger rows would gain nothing, and a row is always read whole.
+/// The maximum row size. Larger rows would be no faster, and a row is always read whole.
 pub(super) const MAX_ROW_BYTES: usize = 128 << 10;
-/// A row of this length is closed. Until then it is open, and is stored as fragments. Shorter rows would slow down
-/// opening a store, which reads the whole WAL.
+/// The length at which a row is closed to appends. Until then it is open, and is stored as fragments. Shorter rows would
+/// slow down opening a store, which reads the whole WAL.
 pub(super) const ROW_CLOSED_BYTES: usize = 16 << 10;
-/// A fragment of this length is closed; a shorter one is written again with the bytes that are appended to it. A small
-/// write therefore rewrites half of this on average.
+/// The length at which a fragment is closed to appends. A shorter one is rewritten with each append, so a small write
+/// rewrites half of this length on average.
 pub(super) const FRAGMENT_CLOSED_BYTES: usize = 1 << 10;
 
 /// An object's data in the database. Exists while it has a name, a reader or a writer.
@@ -41,12 +41,12 @@ impl File {
     /// Marks the file as orphaned, and invalidates its writer.
     pub(super) fn orphan(&self) {
         self.removed.set(true);
-        self.retire_writer();
+        self.invalidate_writer();
     }
 
-    pub(super) fn retire_writer(&self) {
+    pub(super) fn invalidate_writer(&self) {
         if let Some(writer) = self.writer.take().upgrade() {
-            writer.retire();
+            writer.invalidate();
         }
     }
 

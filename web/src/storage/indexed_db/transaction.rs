@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbKeyRange, IdbObjectStore, IdbRequest, IdbTransaction};
 
 use super::failure::Failure;
-use crate::host::{Slot, slot};
+use crate::host::{Receiver, channel};
 
 /// The object store for metadata: the manifest, the database's identity, and its owner.
 pub(super) const METADATA: &str = "store";
@@ -117,7 +117,7 @@ impl Transaction {
     pub(super) fn commit(self) -> Completion {
         // Fails only if the transaction has ended already, which its events report.
         let _ = self.inner.unchecked_ref::<Committing>().commit();
-        let (done, sender) = slot();
+        let (done, sender) = channel();
         let on_complete = {
             let sender = sender.clone();
             Closure::<dyn FnMut()>::new(move || sender.set(Ok(())))
@@ -133,7 +133,7 @@ impl Transaction {
 
     /// Returns a future that resolves when `last`, and therefore every earlier request, has a result.
     pub(super) fn await_results(&self, last: &IdbRequest) -> Completion {
-        let (done, sender) = slot();
+        let (done, sender) = channel();
         let on_success = {
             let sender = sender.clone();
             Closure::<dyn FnMut()>::new(move || sender.set(Ok(())))
@@ -172,7 +172,7 @@ pub(super) struct Completion {
     inner: IdbTransaction,
     /// The request whose events are awaited.
     last: Option<IdbRequest>,
-    done: Slot<Result<(), Failure>>,
+    done: Receiver<Result<(), Failure>>,
     _on_success: Closure<dyn FnMut()>,
     on_failure: Closure<dyn FnMut()>,
 }
@@ -181,7 +181,7 @@ impl Completion {
     fn new(
         inner: IdbTransaction,
         last: Option<IdbRequest>,
-        done: Slot<Result<(), Failure>>,
+        done: Receiver<Result<(), Failure>>,
         on_success: Closure<dyn FnMut()>,
         on_failure: Closure<dyn FnMut()>,
     ) -> Self {

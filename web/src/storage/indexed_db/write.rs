@@ -17,7 +17,8 @@ use super::transaction::Mode;
 
 /// A buffer of this size is written even if no task waits for it, which bounds a writer's memory.
 const MAX_BUFFER_BYTES: usize = 1 << 20;
-/// A longer append rewrites the open row. That happens only a few times per row, and is cheaper than a merge.
+/// The largest append that is stored as a fragment. A longer one rewrites the whole open row, which happens only a few times
+/// per row, and is cheaper than merging fragments later.
 const MAX_FRAGMENTED_APPEND_BYTES: u64 = 2 << 10;
 
 /// Appends to one object. See [`trilith::Writer`].
@@ -134,7 +135,7 @@ impl Appender {
     }
 
     /// Invalidates this writer, because its object was reopened, replaced or removed.
-    pub(super) fn retire(&self) {
+    pub(super) fn invalidate(&self) {
         let detail = "the file was reopened or removed";
         let waiting = {
             let state = &mut *self.state.borrow_mut();
@@ -200,7 +201,7 @@ impl Job for Appender {
             let is_low_on_space = self.queue.is_low_on_space.get();
             plan_rows(&self.file, state, &mut planned, requests, is_low_on_space);
             let object = self.file.object.borrow();
-            // The length of a segment follows from its rows, which saves a request for each single write.
+            // A WAL segment's length is derived from its rows instead of stored, which saves one request per write.
             if !matches!(*object, Object::Segment(_)) {
                 requests.push(Request::PutObject {
                     name: name_of(&object),

@@ -18,7 +18,7 @@ pub(in crate::restore) struct Databases {
 
 impl Databases {
     /// Computes the initial mapping from the swaps in the loaded part of `scans`.
-    pub(in crate::restore) fn from_scans(scans: &[&aof::Scan]) -> Self {
+    pub(in crate::restore) fn from_scans(scans: &[&aof::ScanSummary]) -> Self {
         let mut swaps: Vec<(u64, [u64; 2])> = Vec::new();
         for scan in scans {
             swaps.extend(scan.swaps.iter().filter(|(offset, _)| *offset < scan.end()));

@@ -21,8 +21,8 @@ const PLACEHOLDER_MS: u64 = 253_402_300_799_000;
 pub(in crate::restore) enum Deferral {
     /// No AOF commands follow the snapshot.
     Nothing,
-    /// A Trilith AOF follows, which always sets a short string with a deadline as a whole. Long strings count as
-    /// collections.
+    /// A Trilith AOF follows. It logs every change to a short string with a deadline as a SET of the whole value, so only
+    /// collections and long strings need deferral.
     Collections,
     /// An AOF from another server follows.
     Everything,
@@ -54,12 +54,12 @@ impl<K: Sink> Interpreter<'_, K> {
         if self.deferral >= min_level && is_imminent {
             // Copy the name, which may be a slice of a large buffer.
             let name = Bytes::copy_from_slice(&key.name);
-            self.deferred.insert(Key { name, ..*key }, deadline_ms);
+            self.key_deadlines.insert(Key { name, ..*key }, deadline_ms);
             return Some(PLACEHOLDER_MS);
         }
-        self.deferred.remove(key);
+        self.key_deadlines.remove(key);
         let has_expired = (1..=self.now_ms).contains(&deadline_ms);
-        self.expired += u64::from(has_expired);
+        self.expired_count += u64::from(has_expired);
         (!has_expired).then_some(deadline_ms)
     }
 
@@ -68,7 +68,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let read = Command::call("pexpiretime", [key.name.clone()]);
         Ok(match self.query(key.database, read).await? {
             Reply::Int(-1) => Some(0),
-            Reply::Int(ms @ 0..) => Some(self.deferred.get(key).copied().unwrap_or(ms as u64)),
+            Reply::Int(ms @ 0..) => Some(self.key_deadlines.get(key).copied().unwrap_or(ms as u64)),
             _ => None,
         })
     }
@@ -112,7 +112,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Replaces the remaining placeholders with the real deadlines after replay.
     pub(super) async fn apply_deferred_deadlines(&mut self) -> Result<()> {
         self.deferral = Deferral::Nothing;
-        let mut deferred = std::mem::take(&mut self.deferred).into_iter();
+        let mut deferred = std::mem::take(&mut self.key_deadlines).into_iter();
         while deferred.len() > 0 {
             let batch: Vec<(Key, u64)> = deferred.by_ref().take(MAX_BATCH_COMMANDS).collect();
             let reads = batch.iter().map(|(key, _)| pttl_command(key)).collect();

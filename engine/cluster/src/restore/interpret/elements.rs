@@ -34,7 +34,7 @@ pub(super) struct DeferredElements {
 }
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Defers the element deadlines of a piece before it is written.
+    /// Defers the element deadlines in a piece (a batch of a collection's elements) before it is written.
     pub(super) fn defer_elements(
         &mut self,
         key: &Key,
@@ -57,15 +57,15 @@ impl<K: Sink> Interpreter<'_, K> {
         // A real deadline that could be mistaken for a shifted one is also kept in memory.
         let looks_shifted = self.unshifted(deadline_ms).is_some();
         if deadline_ms > self.now_ms + DEFERRAL_WINDOW_MS && !looks_shifted {
-            self.forget(key, fields);
+            self.drop_deferred(key, fields);
             return deadline_ms;
         }
-        if let Some(deferred) = self.expiring.get_mut(key)
+        if let Some(deferred) = self.element_deadlines.get_mut(key)
             && (deferred.has_shifted || deferred.deadlines.len() >= MAX_DEFERRED_FIELDS)
             && !looks_shifted
         {
             deferred.has_shifted = true;
-            self.forget(key, fields);
+            self.drop_deferred(key, fields);
             return deadline_ms + SHIFT_MS;
         }
         for field in fields {
@@ -85,7 +85,10 @@ impl<K: Sink> Interpreter<'_, K> {
         // Copy the names, which may be slices of a large buffer.
         let element = Bytes::copy_from_slice(name);
         let name = Bytes::copy_from_slice(&key.name);
-        let expiring = self.expiring.entry(Key { name, ..*key }).or_default();
+        let expiring = self
+            .element_deadlines
+            .entry(Key { name, ..*key })
+            .or_default();
         expiring.deadlines.insert(element, deadline_ms);
         expiring
     }
@@ -138,7 +141,7 @@ impl<K: Sink> Interpreter<'_, K> {
             return Ok(fields);
         }
         let mut sink_deadlines = self.field_deadlines(key, &fields).await?.into_iter();
-        let deferred = self.expiring.get(key);
+        let deferred = self.element_deadlines.get(key);
         fields.retain(|field| {
             let before_ms = match (sink_deadlines.next().unwrap_or(0), deferred) {
                 (ms @ 1.., Some(deferred)) => {
@@ -194,20 +197,20 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    fn forget<'n>(&mut self, key: &Key, names: impl IntoIterator<Item = &'n Bytes>) {
-        if let Some(expiring) = self.expiring.get_mut(key) {
+    fn drop_deferred<'n>(&mut self, key: &Key, names: impl IntoIterator<Item = &'n Bytes>) {
+        if let Some(expiring) = self.element_deadlines.get_mut(key) {
             for name in names {
                 expiring.deadlines.remove(name);
             }
             if expiring.deadlines.is_empty() && !expiring.has_shifted {
-                self.expiring.remove(key);
+                self.element_deadlines.remove(key);
             }
         }
     }
 
     /// Drops the deferred deadlines of the elements that a write removes.
     pub(super) fn track_elements(&mut self, command: &Command) {
-        if self.expiring.is_empty() {
+        if self.element_deadlines.is_empty() {
             return;
         }
         let database = self.databases.selected();
@@ -220,20 +223,22 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => ("", &[][..]),
         };
         match (command, call) {
-            (Command::FlushAll, _) => self.expiring.clear(),
-            (Command::FlushDb, _) => self.expiring.retain(|key, _| key.database != database),
+            (Command::FlushAll, _) => self.element_deadlines.clear(),
+            (Command::FlushDb, _) => self
+                .element_deadlines
+                .retain(|key, _| key.database != database),
             (Command::Expire(_), _) | (_, ("persist" | "sadd", _)) => {}
             (
                 _,
                 ("hdel" | "srem", [name, elements @ ..])
                 | ("hgetdel" | "hpersist", [name, _, _, elements @ ..]),
-            ) => self.forget(&key(name), elements),
-            (_, ("smove", [name, _, member])) => self.forget(&key(name), [member]),
-            // The sink determines whether a field keeps its placeholder.
+            ) => self.drop_deferred(&key(name), elements),
+            (_, ("smove", [name, _, member])) => self.drop_deferred(&key(name), [member]),
+            // Keep the deferred deadlines: after replay, only fields that still have a placeholder get their real one.
             (Command::Call(call), _) if call.spec().group == Group::Hash => {}
             _ => {
                 for name in written_keys(command) {
-                    self.expiring.remove(&key(&name));
+                    self.element_deadlines.remove(&key(&name));
                 }
             }
         }
@@ -241,7 +246,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Replaces the remaining field placeholders and removes expired set members after replay.
     pub(super) async fn apply_deferred_element_deadlines(&mut self) -> Result<()> {
-        for (key, expiring) in std::mem::take(&mut self.expiring) {
+        for (key, expiring) in std::mem::take(&mut self.element_deadlines) {
             if expiring.has_shifted {
                 Box::pin(self.unshift_deadlines(&key)).await?;
             }

@@ -70,16 +70,16 @@ pub(super) struct Interpreter<'a, K> {
     pub(super) databases: Databases,
     pub(super) deferral: Deferral,
     /// The real deadlines of keys that have a placeholder deadline in the sink.
-    deferred: BTreeMap<Key, u64>,
+    key_deadlines: BTreeMap<Key, u64>,
     /// The deferred deadlines of hash fields and set members.
-    expiring: BTreeMap<Key, elements::DeferredElements>,
+    element_deadlines: BTreeMap<Key, elements::DeferredElements>,
     /// Keys with unknown values, as database and name hash: full names could take too much memory.
     unknown: BTreeSet<(u64, u64)>,
     /// Number of items skipped in the current file, by description.
     pub(super) skipped: SortedMap<String, u64>,
     pub(super) libraries: Libraries,
-    expired: u64,
-    lost: u64,
+    expired_count: u64,
+    lost_count: u64,
 }
 
 impl<'a, K: Sink> Interpreter<'a, K> {
@@ -94,13 +94,13 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             seconds: None,
             databases: Databases::default(),
             deferral: Deferral::Collections,
-            deferred: BTreeMap::new(),
-            expiring: BTreeMap::new(),
+            key_deadlines: BTreeMap::new(),
+            element_deadlines: BTreeMap::new(),
             unknown: BTreeSet::new(),
             skipped: SortedMap::new(),
             libraries: Libraries::default(),
-            expired: 0,
-            lost: 0,
+            expired_count: 0,
+            lost_count: 0,
         }
     }
 
@@ -185,12 +185,12 @@ impl<'a, K: Sink> Interpreter<'a, K> {
                 return self.expire(key, deadline, ExpireCondition::default()).await;
             }
             Command::FlushAll => {
-                self.deferred.clear();
+                self.key_deadlines.clear();
                 return self.send(0, Command::FlushAll).await;
             }
             Command::Del(keys) => {
                 for key in &keys {
-                    self.deferred.remove(&self.key(key.clone()));
+                    self.key_deadlines.remove(&self.key(key.clone()));
                 }
                 Command::Del(keys)
             }
@@ -208,7 +208,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             let item = super::describe_skipped(item);
             return Err(self.error(ErrorKind::Invalid, format!("unsupported {item}: {reason}")));
         }
-        self.lost += 1;
+        self.lost_count += 1;
         self.count_skipped(item);
         Ok(())
     }
@@ -229,8 +229,8 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.apply_deferred_element_deadlines().await?;
         self.apply_deferred_deadlines().await?;
         self.flush().await?;
-        report.expired += self.expired;
-        report.lost += self.lost;
+        report.expired += self.expired_count;
+        report.lost += self.lost_count;
         report.libraries = self.libraries;
         Ok(())
     }

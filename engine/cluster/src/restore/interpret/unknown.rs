@@ -20,9 +20,9 @@ const MAX_UNKNOWN_KEYS: usize = 10_000_000;
 
 impl<K: Sink> Interpreter<'_, K> {
     /// Whether a key is within Trilith's limits. Any other key is counted as skipped or causes an error.
-    pub(in crate::restore) fn admits(&mut self, key: &Key) -> Result<bool> {
+    pub(in crate::restore) fn check_key_limits(&mut self, key: &Key) -> Result<bool> {
         if key.name.len() > MAX_KEY_BYTES {
-            self.lost += 1;
+            self.lost_count += 1;
             self.count_skipped(&format!("key of more than {MAX_KEY_BYTES} bytes"));
         } else if !key.is_supported() {
             let reason = format!("only databases 0 to {} are supported", DATABASES - 1);
@@ -87,7 +87,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let database = self.databases.selected();
         match command {
             Command::FlushAll => self.unknown.clear(),
-            _ if !self.admits(&self.key(Bytes::new()))? => return Ok(None),
+            _ if !self.check_key_limits(&self.key(Bytes::new()))? => return Ok(None),
             Command::FlushDb => self.unknown.retain(|&(other, _)| other != database),
             _ if command
                 .keys()
@@ -101,7 +101,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let keys: Vec<Key> = command.keys().map(|name| self.key(name.clone())).collect();
         let is_short = |name: &Bytes| name.len() <= MAX_KEY_BYTES;
         let is_supported = match keys.iter().find(|key| !key.is_supported()) {
-            Some(key) if !matches!(command, Command::Del(_)) => self.admits(key)?,
+            Some(key) if !matches!(command, Command::Del(_)) => self.check_key_limits(key)?,
             _ => true,
         };
         // An AOF contains only writes that took effect, so their conditions were met.

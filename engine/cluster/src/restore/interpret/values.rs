@@ -61,8 +61,8 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     pub(in crate::restore) async fn delete(&mut self, key: &Key) -> Result<()> {
-        self.deferred.remove(key);
-        self.expiring.remove(key);
+        self.key_deadlines.remove(key);
+        self.element_deadlines.remove(key);
         self.send(key.database, Command::Del(vec![key.name.clone()]))
             .await
     }
@@ -214,7 +214,7 @@ impl<K: Sink> Interpreter<'_, K> {
     ) -> Result<()> {
         self.delete(key).await?;
         if self.needs_stand_ins() {
-            let added = pieces.add_stand_ins();
+            let added = pieces.add_dummy_entries();
             added.map_err(|reason| self.dump_error(reason))?;
         }
         loop {
@@ -281,13 +281,13 @@ impl<K: Sink> Interpreter<'_, K> {
         if from == to || !replaces && to.is_supported() && self.deadline(&to).await?.is_some() {
             return Ok(());
         }
-        let both_supported = self.admits(&from)? && self.admits(&to)?;
+        let both_supported = self.check_key_limits(&from)? && self.check_key_limits(&to)?;
         self.mark_known(&to);
         let expiring = match removes_source {
-            true => self.expiring.remove(&from),
-            false => self.expiring.get(&from).cloned(),
+            true => self.element_deadlines.remove(&from),
+            false => self.element_deadlines.get(&from).cloned(),
         };
-        self.expiring.remove(&to);
+        self.element_deadlines.remove(&to);
         if !both_supported || !self.is_known(&from) {
             self.drop_unknown(&to).await?;
         } else if removes_source
@@ -295,12 +295,12 @@ impl<K: Sink> Interpreter<'_, K> {
             && (self.sink.is_single_node()
                 || self.sink.mode().slot_of(&from.name) == self.sink.mode().slot_of(&to.name))
         {
-            self.expiring
+            self.element_deadlines
                 .extend(expiring.map(|elements| (to.clone(), elements)));
             return self.rename(from, to).await;
         } else {
             self.copy(&from, to.clone()).await?;
-            self.expiring
+            self.element_deadlines
                 .extend(expiring.map(|elements| (to, elements)));
         }
         if removes_source && from.is_supported() {
@@ -311,7 +311,7 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     async fn rename(&mut self, from: Key, to: Key) -> Result<()> {
-        let deferred_ms = self.deferred.remove(&from).unwrap_or(0);
+        let deferred_ms = self.key_deadlines.remove(&from).unwrap_or(0);
         self.deadline_for_sink(&to, deferred_ms, Deferral::Collections);
         let rename = Command::Rename {
             keys: [from.name, to.name],

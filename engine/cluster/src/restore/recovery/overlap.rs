@@ -14,8 +14,8 @@ const IDEMPOTENT_COMMANDS: [&str; 6] = ["set", "del", "flushall", "flushdb", "se
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Overlap {
     /// The snapshot includes every command before this offset.
-    pub covered: u64,
-    /// Whether the snapshot may include a non-idempotent command after `covered`.
+    pub covered_until: u64,
+    /// Whether the snapshot may include a non-idempotent command after `covered_until`.
     pub is_ambiguous: bool,
     /// Whether the AOF has reached the snapshot's positions.
     has_ended: bool,
@@ -29,7 +29,7 @@ impl Overlap {
             return;
         }
         if dump.covers(positions) {
-            (self.covered, self.is_ambiguous) = (offset, false);
+            (self.covered_until, self.is_ambiguous) = (offset, false);
         }
         self.has_ended = positions.covers(dump);
     }
@@ -58,7 +58,7 @@ mod tests {
                 }),
             }
         }
-        (!overlap.is_ambiguous).then_some(overlap.covered)
+        (!overlap.is_ambiguous).then_some(overlap.covered_until)
     }
 
     #[test]

@@ -165,7 +165,7 @@ fn plan_from_dump(
         if commands.overlap.is_ambiguous {
             return None;
         }
-        file.start = file.start.max(commands.overlap.covered);
+        file.start = file.start.max(commands.overlap.covered_until);
     }
     // Otherwise some keys would revert to values older than the snapshot's.
     let reaches_dump = plan.positions.as_ref()?.covers(dump_positions);

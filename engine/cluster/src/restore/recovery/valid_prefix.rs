@@ -2,7 +2,7 @@
 
 use super::overlap::Overlap;
 use trilith_redis::archive::aof::{
-    AnnotationKind, EndState, Item, Positions, Reader, Scan, TornTailKind, checksum,
+    AnnotationKind, EndState, Item, Positions, Reader, ScanSummary, TornTailKind, checksum,
 };
 use trilith_store::storage::{self, Object};
 use trilith_store::{Error, ErrorKind, Result};
@@ -37,18 +37,18 @@ pub(super) struct ValidPrefix {
 }
 
 impl ValidPrefix {
-    /// Converts the prefix to the [`Scan`] that the loader takes.
-    pub(super) fn to_scan(&self) -> Scan {
+    /// Converts the prefix to the [`ScanSummary`] that the loader takes.
+    pub(super) fn to_scan(&self) -> ScanSummary {
         let (torn_tail, cutoff) = match self.stop {
             None => (None, None),
             Some(StopReason::Torn(tear)) => (Some(tear), None),
             Some(StopReason::Corrupt(_) | StopReason::Gap(_)) => (None, Some(self.end)),
         };
-        Scan {
+        ScanSummary {
             valid_len: self.end,
             torn_tail,
             cutoff,
-            ..Scan::default()
+            ..ScanSummary::default()
         }
     }
 }

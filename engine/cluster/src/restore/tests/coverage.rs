@@ -33,7 +33,10 @@ fn archive(moving_index: u64, is_complete: bool, last: u64) -> Inventory {
     let storage = aof_directory(&manifest, &[(file.name.as_str(), text.as_slice())]);
     block_on(async {
         let aof_dir = AofDir::open(storage, names::manifest()).await.unwrap();
-        aof_dir.scan(ScanDepth::Times, None, |_| {}).await.unwrap()
+        aof_dir
+            .scan(ScanDepth::Headers, None, |_| {})
+            .await
+            .unwrap()
     })
 }
 
@@ -51,7 +54,7 @@ fn select_sources(inventories: &[Inventory]) -> RangeSources {
 fn a_moving_range_is_restored_from_the_source_node() {
     let sources = select_sources(&[archive(8, true, 12), archive(9, false, 12)]);
     assert_eq!(sources.missing, SortedSet::new());
-    assert_eq!(sources.behind, SortedMap::from([(MOVING_RANGE, 1)]));
+    assert_eq!(sources.entries_behind, SortedMap::from([(MOVING_RANGE, 1)]));
     assert!(sources.by_archive[0].contains(&MOVING_RANGE));
 }
 

@@ -37,7 +37,7 @@ fn a_sparse_string_stays_sparse_and_replaces_its_key() {
         let mut sink = load_sink(&file);
         let reads = "STRLEN k; BITCOUNT k; GETRANGE k 1048576 1048576; PEXPIRETIME k";
         assert_eq!(sink.store.run(reads), format!("[:{LEN} :4 $x :200]"));
-        assert!(sink.commands < 10, "zeros were written");
+        assert!(sink.command_count < 10, "zeros were written");
     }
 }
 

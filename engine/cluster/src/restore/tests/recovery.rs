@@ -135,7 +135,7 @@ impl History {
     }
 
     /// Returns the number of batches after which `found` was the state.
-    fn batches(&self, found: &Pairs) -> Option<u64> {
+    fn batch_count_of(&self, found: &Pairs) -> Option<u64> {
         let index = self.states.iter().rposition(|state| state == found)?;
         Some(index as u64)
     }
@@ -145,7 +145,7 @@ impl History {
 #[derive(Clone)]
 struct Archive(Vec<(Object, Vec<u8>)>);
 
-struct Recovered {
+struct RecoveredState {
     pairs: Pairs,
     until: Option<u64>,
     is_complete: bool,
@@ -159,7 +159,7 @@ impl Archive {
         &mut files.find(|(name, _)| name == object).unwrap().1
     }
 
-    fn increment(&mut self, seq: usize) -> &mut Vec<u8> {
+    fn incremental_file(&mut self, seq: usize) -> &mut Vec<u8> {
         self.file(&names::in_directory(FILES[seq - 1]))
     }
 
@@ -174,7 +174,7 @@ impl Archive {
         self
     }
 
-    fn recover(&self) -> Result<Option<Recovered>, Error> {
+    fn recover(&self) -> Result<Option<RecoveredState>, Error> {
         let storage = MemoryStorage::new();
         for (object, bytes) in &self.0 {
             write_file(&storage, object.clone(), bytes);
@@ -194,7 +194,7 @@ impl Archive {
             let skipped: Vec<String> = skipped
                 .map(|file| format!("{}: {}", file.object, file.reason))
                 .collect();
-            Ok(Some(Recovered {
+            Ok(Some(RecoveredState {
                 pairs: sink.pairs(),
                 until: recovery.until(),
                 is_complete: recovery.is_complete(),
@@ -204,7 +204,7 @@ impl Archive {
         })
     }
 
-    fn recovered(&self) -> Recovered {
+    fn recovered(&self) -> RecoveredState {
         self.recover().unwrap().unwrap()
     }
 }
@@ -218,8 +218,8 @@ fn base(seq: u64) -> Object {
 }
 
 #[track_caller]
-fn assert_recovered_to(history: &History, found: &Recovered, batches: u64) {
-    let recovered = history.batches(&found.pairs);
+fn assert_recovered_to(history: &History, found: &RecoveredState, batches: u64) {
+    let recovered = history.batch_count_of(&found.pairs);
     assert_eq!(recovered, Some(batches), "{}", found.skipped);
     assert_eq!(found.until, Some(timestamp_of(batches)));
 }
@@ -291,7 +291,7 @@ fn commands_are_not_replayed_across_a_gap_after_the_snapshot() {
     let found = archive.recovered();
     assert!(!found.is_complete);
     // The corruption in the second file is after the snapshot's position.
-    let batches = history.batches(&found.pairs).unwrap();
+    let batches = history.batch_count_of(&found.pairs).unwrap();
     assert!((8..12).contains(&batches), "{batches}");
     let found = archive.without(&names::in_directory(FILES[1])).recovered();
     assert_recovered_to(&history, &found, 8);
@@ -303,7 +303,7 @@ fn an_aof_that_ends_before_the_snapshot_is_not_replayed() {
     let history = History::new();
     let mut archive = history.archive(20);
     archive.corrupt(&base(2));
-    *archive.increment(4) = b"none".to_vec();
+    *archive.incremental_file(4) = b"none".to_vec();
     let found = archive.without(&base(1)).recovered();
     assert_recovered_to(&history, &found, 20);
     assert_eq!(found.files, [dump().to_string()]);
@@ -316,7 +316,7 @@ fn the_prefix_before_corruption_is_loaded_if_newer_than_the_snapshot() {
         let mut archive = history.archive(dump_batches);
         let (file, ends) = &history.files[3];
         // Corrupt the fourth of six batches.
-        archive.increment(4)[ends[2] + 20] ^= 1;
+        archive.incremental_file(4)[ends[2] + 20] ^= 1;
         assert!(ends[2] + 20 < ends[3] && ends[3] < file.len());
         let found = archive.recovered();
         assert_recovered_to(&history, &found, dump_batches.max(21));
@@ -331,7 +331,7 @@ fn truncation_at_any_offset_recovers_the_complete_batches() {
     let header_len = file.windows(4).position(|bytes| bytes == b"#TS:").unwrap();
     for cut in 0..=file.len() {
         let mut archive = history.archive(15);
-        archive.increment(4).truncate(cut);
+        archive.incremental_file(4).truncate(cut);
         let found = archive.recovered();
         let complete = ends.iter().filter(|&&end| end <= cut).count() as u64;
         assert_recovered_to(&history, &found, 18 + complete);
@@ -351,7 +351,7 @@ fn any_bit_flip_recovers_a_state_from_the_history() {
             let mut corrupted = archive.clone();
             corrupted.file(object)[at] ^= 1 << (at % 8);
             let found = corrupted.recovered();
-            let batches = history.batches(&found.pairs);
+            let batches = history.batch_count_of(&found.pairs);
             // Either the snapshot or the AOFs with the same data are intact.
             let min_batches = if *object == dump() { 18 } else { 15 };
             assert!(
@@ -369,7 +369,7 @@ fn replay_stops_at_a_gap_unless_a_later_snapshot_exists() {
     // The files after the gap continue from a snapshot that was taken after it.
     for (dump_batches, batches) in [(14, 18), (20, BATCHES)] {
         let mut archive = history.archive(dump_batches);
-        let file = archive.increment(3);
+        let file = archive.incremental_file(3);
         let mut body = Vec::new();
         encode::gap(&mut body, timestamp_of(18) + 1);
         encode::timestamp(&mut body, timestamp_of(18) + 1);

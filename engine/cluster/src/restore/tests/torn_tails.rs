@@ -78,7 +78,7 @@ fn only_the_newest_file_may_have_a_torn_tail() {
     assert_eq!(found.len(), 2);
     let (object, torn) = report.torn().unwrap();
     assert_eq!(*object, names::in_directory(&names[1]));
-    assert_eq!(torn.tear, TornTailKind::Command);
+    assert_eq!(torn.kind, TornTailKind::Command);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_bad_checksum_is_corruption_only_if_valid_data_follows() {
         assert_eq!(found.len(), 2);
         let torn = report.files[0].torn.unwrap();
         assert_eq!(torn.offset, ends[1] as u64);
-        assert_eq!(torn.tear, TornTailKind::Checksum);
+        assert_eq!(torn.kind, TornTailKind::Checksum);
     }
 }
 
@@ -212,7 +212,7 @@ fn trailing_zeros_are_a_torn_tail() {
     let torn = TornTail {
         offset: valid_len,
         bytes: 300_000,
-        tear: TornTailKind::Zeros,
+        kind: TornTailKind::Zeros,
     };
     assert_eq!(report.files[0].torn, Some(torn));
 }

@@ -32,7 +32,7 @@ impl Consistency {
     pub(super) fn read_level(self) -> ReadLevel {
         match self {
             Self { weak: true, .. } => ReadLevel::Weak,
-            Self { r: 0, .. } => ReadLevel::Configured,
+            Self { r: 0, .. } => ReadLevel::Default,
             Self { r, .. } => ReadLevel::Strong { min_replicas: r },
         }
     }

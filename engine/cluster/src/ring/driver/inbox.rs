@@ -1,6 +1,6 @@
 //! Dispatches incoming peer messages to the driver's components.
 
-use super::Parts;
+use super::Components;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::NodeId;
 use crate::ring::message::Body;
@@ -9,7 +9,7 @@ use crate::ring::mux::{MuxInput, Packet, PeerMessage};
 use trilith_redis::command::Paging;
 use trilith_store::{Runtime, Storage};
 
-impl<S: Storage, R: Runtime> Parts<S, R> {
+impl<S: Storage, R: Runtime> Components<S, R> {
     /// Processes a packet. The effects of its messages to replicas remain buffered in their shards.
     pub fn receive(&self, packet: Packet) {
         let (from, map_version) = (packet.from, packet.map_version);
@@ -30,7 +30,7 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
                     }
                 }
                 PeerMessage::Health(report) => {
-                    let is_current = self.health.witness.observe(from, &report);
+                    let is_current = self.health.witness.record_position(from, &report);
                     if is_current && self.cluster.record_report(from, *report) && !has_failed {
                         self.shards.refresh_view_soon();
                     }
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> Parts<S, R> {
                 request,
                 mut outcome,
             } => {
-                // Dropping the pages of a duplicate response would close those of the original.
+                // Import no pages from a duplicate response: dropping it would close the original response's paged reply.
                 if let Outcome::Done { reply, .. } = &mut outcome
                     && self.cluster.is_pending(request)
                 {

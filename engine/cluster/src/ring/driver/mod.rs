@@ -1,7 +1,7 @@
 //! Runs a node on the host's storage, network and clock.
 //!
-//! The driver consists of components, each a type with its own state and directory. `parts.rs` builds them from the bottom
-//! up, and ARCHITECTURE.md lists them.
+//! The driver consists of components, each a type with its own state and directory. `components.rs` builds them from the
+//! bottom up, and ARCHITECTURE.md lists them.
 
 mod admin;
 mod api;
@@ -9,6 +9,7 @@ mod blocking;
 mod client;
 mod cluster;
 mod compat;
+mod components;
 mod consistency;
 mod dispatch;
 mod env;
@@ -23,7 +24,6 @@ mod inbox;
 mod keyspace;
 mod log;
 mod open;
-mod parts;
 mod remote;
 mod requests;
 mod response;
@@ -49,13 +49,14 @@ pub use env::options::{
     DriverOptions, Exchange, HealthOptions, NoPeers, Observer, StartMode, Transport,
 };
 pub use env::service::{ImportResult, Service};
-pub use health::{Cause, Diagnosis, HostHealth, Majority, Predecessor};
+pub use health::{Cause, Diagnosis, HostHealth, NodeCounts, Predecessor};
 pub use open::OpenedStore;
 
 pub(crate) use {
-    admin::Admin, blocking::Blocking, client::Caller, cluster::Cluster, dispatch::Dispatcher,
-    env::Env, eviction::Eviction, executor::Executor, expiry::Expiry, handles::Handles,
-    health::Health, keyspace::Keyspace, log::Kind, log::Logs, log::Op, parts::Parts,
+    admin::Admin, blocking::Blocking, client::Caller, cluster::Cluster, components::Components,
+    dispatch::Dispatcher, env::Env, eviction::Eviction, executor::Executor, expiry::Expiry,
+    handles::Handles, health::Health, keyspace::Keyspace, log::Kind, log::Logs, log::Op,
     remote::pages::RemotePages, requests::RequestGroup, response::Failure, response::Response,
-    rounds::Rounds, rounds::backlog::Backlog, shards::Shard, shards::Shards, watches::Watches,
+    rounds::Rounds, rounds::response_buffer::ResponseBuffer, shards::Shard, shards::Shards,
+    watches::Watches,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::shards::job::read_map;
 use super::shards::shard_of;
 use super::tick::run_ticks;
-use super::{DriverOptions, Env, Exchange, Parts, Shard, StartMode, Transport};
+use super::{Components, DriverOptions, Env, Exchange, Shard, StartMode, Transport};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::lineage::Lineage;
 use crate::ring::membership::{Configuration, Member};
@@ -15,7 +15,7 @@ use crate::ring::quorum::Quorum;
 use crate::ring::replica::{self, RecoveredReplica};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
-use trilith_store::db::{Options as StoreOptions, Sync, Verified};
+use trilith_store::db::{Options as StoreOptions, Sync, VerifyReport};
 use trilith_store::{Result, Runtime, Storage, Work};
 
 /// Applied entries that are retained for lagging replicas may use the store's memory budget divided by this.
@@ -69,7 +69,7 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
     /// Adds this start to the lineage of the data directory, which the host must then store durably.
     pub fn record_start(&self, lineage: &mut Lineage) {
         let (wal_end, _) = self.store.ranges().log_positions();
-        // A store without replicas has no replica to flag, and no data to lose.
+        // A store without replicas counts as flagged: it has no replica to flag, and no data to lose.
         let lost_unsynced =
             !self.is_member() || self.recovered.iter().any(|replica| replica.state.flagged);
         lineage.push(self.runtime.seed(), wal_end, lost_unsynced);
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
     ///
     /// # Errors
     /// As [`Db::verify`](trilith_store::Db::verify).
-    pub async fn verify(&self) -> Result<Verified> {
+    pub async fn verify(&self) -> Result<VerifyReport> {
         self.store.db().verify().await
     }
 
@@ -106,7 +106,7 @@ async fn bootstrap<S: Storage, R: Runtime>(
     for range in store.mode().ranges().chain([META]) {
         let single_node = || (vec![me.node].into(), Quorum::SINGLE);
         let (holders, quorum) = map.map_or_else(single_node, |map| map.target_placement(range));
-        let n = usize::from(quorum.replicas());
+        let n = usize::from(quorum.replica_count());
         let initial = match holders.get(..n) {
             Some(voters) => Configuration::initial(voters, quorum),
             None => Configuration::initial(&holders[..holders.len().min(1)], Quorum::SINGLE),
@@ -144,7 +144,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     opened: OpenedStore<S, R>,
     transport: Arc<dyn Transport>,
     mut options: DriverOptions,
-) -> Result<Arc<Parts<S, R>>> {
+) -> Result<Arc<Components<S, R>>> {
     let OpenedStore {
         runtime,
         store,
@@ -196,9 +196,9 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     let map_version = map.as_ref().map_or(0, |map| map.version);
     shards[0].mux.set_meta_version(map_version);
     bootstrap_or_join(&mut shards[0].mux, map.is_some(), env.mode, options);
-    let parts = Arc::new_cyclic(|this| Parts::new(Arc::clone(&env), shards, this.clone()));
+    let parts = Arc::new_cyclic(|this| Components::new(Arc::clone(&env), shards, this.clone()));
     if let Some(map) = map {
-        parts.admin.learn_map(&map);
+        parts.admin.adopt_map(&map);
     }
     let ticks = run_ticks(Arc::downgrade(&parts), env.runtime.clone());
     env.runtime.spawn(Work::Ring, ticks);
@@ -213,7 +213,7 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
     let unapplied_bytes = (memory_bytes / UNAPPLIED_MEMORY_DIVISOR).max(2 * ring.message_bytes);
     let is_standalone = mode == Mode::Standalone;
     replica::Options {
-        keep_bytes: ring.keep_bytes.min(keep_bytes.max(MIN_RETAINED_BYTES)),
+        retained_bytes: ring.retained_bytes.min(keep_bytes.max(MIN_RETAINED_BYTES)),
         unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
         // In standalone mode, the single range receives the writes of all clients.
         uncommitted_bytes: (ring.uncommitted_bytes)

@@ -19,7 +19,7 @@ pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by"
 /// An MSET or DEL with up to this many arguments has no part that can exceed its quota.
 const MAX_SCATTERED_ARGS: usize = 10_000;
 
-/// A transaction with more value-returning commands than this is the last command of its run.
+/// A transaction with more value-returning commands than this ends its group of commands that are submitted together.
 const MAX_PIPELINED_VALUES: usize = 256;
 
 /// Fields that expire within this margin may have expired by the time that an entry routed now is applied.
@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             is_stale |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span) {
                 // On an overlay, a large write runs in increments and replies in pages. This must be decided now: by the
-                // time that an entry is rejected, the rest of its run has overtaken it.
+                // time that an entry is rejected, the commands submitted after it have overtaken it.
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
@@ -195,9 +195,10 @@ pub fn cross_slot_error(command: &Command) -> Reply {
     }
 }
 
-/// Whether a command must be the last of its run, so that it can be rerun on an overlay if it is too large for an entry.
+/// Whether a command must be the last of those submitted together, so that it can be rerun on an overlay if it is too large
+/// for an entry.
 #[inline]
-pub fn ends_run(command: &Command) -> bool {
+pub fn ends_group(command: &Command) -> bool {
     let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();
     let parts = command.parts();
     parts.len() > MAX_PIPELINED_VALUES

@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use super::Parts;
+use super::Components;
 use trilith_store::{Runtime, Storage};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(25);
@@ -24,7 +24,7 @@ const RECLAIM_TICKS: u64 = 80;
 const RENEW_TICKS: u64 = 200;
 
 /// Runs the tick loop until the driver is closed or dropped. A failed driver only refreshes its view, to redirect clients.
-pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Parts<S, R>>, runtime: R) {
+pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Components<S, R>>, runtime: R) {
     let mut last_flushes = None;
     for tick in 1_u64.. {
         runtime.sleep(TICK_INTERVAL).await;
@@ -45,7 +45,7 @@ pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Parts<S, R>>, runtime
     }
 }
 
-impl<S: Storage, R: Runtime> Parts<S, R> {
+impl<S: Storage, R: Runtime> Components<S, R> {
     fn tick(&self, tick: u64, last_flushes: &mut Option<u64>) {
         self.shards.check_store();
         if tick.is_multiple_of(REFRESH_TICKS) {

@@ -25,7 +25,7 @@ pub enum Outcome {
         behind_ms: Option<u64>,
     },
     /// The configuration change is complete.
-    Changed(Configuration),
+    ConfigChanged(Configuration),
     /// The request has no effect, and should be sent to the leader, if one is known.
     NotLeader(Option<NodeId>),
     /// The request was rejected, and nothing was appended.
@@ -33,7 +33,7 @@ pub enum Outcome {
     /// The request may or may not take effect.
     Unknown,
     /// The result of a call that the leader's driver has run. Requires semantics 4.
-    Returned(Bytes),
+    CallResult(Bytes),
     /// A prefix of a batch of writes, possibly the whole batch, has completed. Requires semantics 4.
     Batch {
         /// The replies of the completed writes, at least one.
@@ -54,7 +54,7 @@ pub enum Rejection {
     Busy,
     /// A leadership transfer or membership change is in progress.
     ChangeInProgress,
-    /// This replica is void, and must first be replaced by a snapshot.
+    /// This replica is void: its state has diverged, and must first be replaced by a snapshot.
     Void,
     /// The leader's store currently rejects writes, and no other replica can take over.
     ReadOnly,
@@ -135,7 +135,7 @@ impl Outcome {
         match self {
             Self::Done { reply, .. } => reply.logical_bytes(),
             Self::Batch { replies, .. } => replies.iter().map(Reply::logical_bytes).sum(),
-            Self::Returned(result) => result.len() as u64,
+            Self::CallResult(result) => result.len() as u64,
             _ => 0,
         }
     }

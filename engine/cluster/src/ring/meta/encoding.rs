@@ -4,7 +4,7 @@
 //! semantics therefore keeps the old layout, and every other layout begins with 0, which is not a valid map version:
 //!
 //! ```text
-//! oldest semantics   version | members | table | quorum | moving | removed | users
+//! oldest semantics   version | members | table | quorum | rebalancing | removed | users
 //! later ones         0 | semantics u8 | libraries | the same
 //! standalone mode    0 | 0 u8 | semantics u8 | libraries | the same
 //! ```
@@ -45,7 +45,8 @@ struct HumanReadableMap {
     members: SortedMap<NodeId, MemberInfo>,
     table: Table,
     quorum: Quorum,
-    moving: MoveSettings,
+    #[serde(rename = "moving")]
+    rebalancing: MoveSettings,
     removed: SortedSet<NodeId>,
     #[serde(default)]
     users: SortedMap<String, String>,
@@ -72,7 +73,7 @@ impl Serialize for ClusterMap {
             members,
             table,
             quorum,
-            moving,
+            rebalancing,
             removed,
             users,
             semantics,
@@ -81,7 +82,14 @@ impl Serialize for ClusterMap {
         } = self;
         let trailing = TrailingField((*semantics >= SEMANTICS_0_3).then_some(replacements));
         let fields = (
-            version, members, table, quorum, moving, removed, users, trailing,
+            version,
+            members,
+            table,
+            quorum,
+            rebalancing,
+            removed,
+            users,
+            trailing,
         );
         if *mode == Mode::Standalone {
             let markers = (EXTENDED_MARKER, STANDALONE_MARKER);
@@ -146,7 +154,7 @@ impl<'de> Visitor<'de> for BinaryMapVisitor {
             members: next_field(fields)?,
             table: next_field(fields)?,
             quorum: next_field(fields)?,
-            moving: next_field(fields)?,
+            rebalancing: next_field(fields)?,
             removed: next_field(fields)?,
             users: next_field(fields)?,
             semantics,

@@ -47,7 +47,7 @@ pub struct ClusterMap {
     /// N, W and R of the data ranges.
     pub quorum: Quorum,
     /// The rebalancing settings.
-    pub moving: MoveSettings,
+    pub rebalancing: MoveSettings,
     /// The ids of removed nodes, which can never rejoin.
     pub removed: SortedSet<NodeId>,
     /// ACL rules by user name, in the host's encoding. Opaque to the ring.
@@ -93,7 +93,8 @@ pub struct MoveSettings {
     /// The maximum rate at which a node sends data to new replicas.
     pub bytes_per_second: u64,
     /// The maximum number of ranges that a node moves concurrently.
-    pub at_once: u16,
+    #[serde(rename = "at_once")]
+    pub max_concurrent: u16,
 }
 
 impl Default for MoveSettings {
@@ -101,7 +102,7 @@ impl Default for MoveSettings {
         Self {
             paused: false,
             bytes_per_second: 64 << 20,
-            at_once: 4,
+            max_concurrent: 4,
         }
     }
 }
@@ -115,7 +116,7 @@ impl ClusterMap {
             members: SortedMap::from([(node, MemberInfo::new(address, zone))]),
             table: Table::new_single(node),
             quorum,
-            moving: MoveSettings::default(),
+            rebalancing: MoveSettings::default(),
             removed: SortedSet::new(),
             users: SortedMap::new(),
             semantics: SEMANTICS,

@@ -63,7 +63,7 @@ fn target_voters<'a>(
     target: &'a [NodeId],
     quorum: Quorum,
 ) -> (&'a [NodeId], Quorum) {
-    let n = usize::from(quorum.replicas());
+    let n = usize::from(quorum.replica_count());
     if target.len() >= n {
         return (&target[..n], quorum);
     }

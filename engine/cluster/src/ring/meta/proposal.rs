@@ -121,10 +121,10 @@ pub enum ProposalError {
     /// A concurrent change was applied first.
     #[error("the user or library was modified concurrently")]
     Conflict,
-    /// A node has joined since the proposal was made.
+    /// A member is not listed as supporting the new semantics, because it joined after the proposal was made.
     #[error("a member may be running an older version")]
     OlderMember,
-    /// In cluster mode placement balances the leaders, and in standalone mode a learner cannot lead.
+    /// The node cannot be the preferred leader: it is a learner, or placement chooses the leaders (cluster mode).
     #[error("the node is not a voter of a cluster in standalone mode")]
     NotVoter,
     /// Ranges would have fewer than N replicas.
@@ -171,7 +171,7 @@ impl ClusterMap {
                 self.semantics = self.semantics.max(*semantics);
             }
             Proposal::Quorum(quorum) => self.quorum = *quorum,
-            Proposal::MoveSettings(moving) => self.moving = *moving,
+            Proposal::MoveSettings(moving) => self.rebalancing = *moving,
             Proposal::Users(changes) => compare_and_swap_all(&mut self.users, changes)?,
             Proposal::Libraries(changes) => compare_and_swap_all(&mut self.libraries, changes)?,
             Proposal::PreferLeader(node) => {
@@ -181,8 +181,8 @@ impl ClusterMap {
                 self.table = self.table.led_by(*node);
             }
         }
-        let replicas = usize::from(self.quorum.replicas());
-        self.table = place(&self.table, &self.candidates(), replicas);
+        let replicas = usize::from(self.quorum.replica_count());
+        self.table = place(&self.table, &self.placement_members(), replicas);
         if *self != before {
             // A map from another node may have any version.
             self.version = self.version.saturating_add(1);
@@ -218,7 +218,7 @@ impl ClusterMap {
         has_other.then_some(()).ok_or(ProposalError::LastNode)
     }
 
-    fn candidates(&self) -> Vec<Member> {
+    fn placement_members(&self) -> Vec<Member> {
         let candidate = |(&id, member): (&NodeId, &MemberInfo)| Member {
             id,
             zone: member.zone.clone(),

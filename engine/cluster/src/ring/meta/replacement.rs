@@ -51,7 +51,7 @@ impl ClusterMap {
     pub fn can_spare(&self, member: NodeId) -> bool {
         let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|info| info.weight > 0);
         let others = self.active().filter(|node| *node != member);
-        others.filter(has_weight).count() >= usize::from(self.quorum.replicas())
+        others.filter(has_weight).count() >= usize::from(self.quorum.replica_count())
     }
 }
 

@@ -52,7 +52,7 @@ pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)
     let before = decode_map(state.as_deref().unwrap_or_default())?;
     let proposal = match &entry.content {
         Content::Command(payload) => decode(payload).ok(),
-        Content::Empty | Content::Configuration(_) => None,
+        Content::NoOp | Content::Configuration(_) => None,
     };
     let (map, reply) = match (before, proposal) {
         (None, Some(Proposal::Bootstrap(map))) => (*map, Reply::OK),

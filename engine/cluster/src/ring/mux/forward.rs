@@ -165,7 +165,7 @@ impl ReplicaMux {
         };
         pending.tracker = self.track(pending.range);
         let clock = self.peers.clocks.get(&next);
-        // A joining node sends its request before it has received any health report.
+        // A deadline needs the target's clock. The meta range is exempt: a joining node has no health reports yet.
         let awaits_clock = clock.is_none() && self.has_deadlines() && pending.range != META;
         if awaits_clock || (pending.has_piggybacked_reads && !self.can_resolve_locally(&pending)) {
             return out.push(pending.reply(Outcome::NotLeader(None)));
@@ -191,7 +191,7 @@ impl ReplicaMux {
                 true => TIMEOUT_MS,
                 false => UNREACHABLE_TIMEOUT_MS,
             };
-        // The peers' slack does not include this request yet.
+        // The current timeout extension does not account for this request's size yet.
         let sizes = pending.payloads.iter().map(|payload| payload.len() as u64);
         let transfer_ms = self.options.transfer_ms(sizes.sum());
         let slack_ms = self.peers.slack_ms.max(transfer_ms);

@@ -136,7 +136,7 @@ impl ReplicaMux {
         self.replicas.insert(range, replica);
     }
 
-    /// Records that the store has snapshot chunks for a range from before a restart.
+    /// Records that the store has snapshot parts for a range from before a restart.
     pub fn mark_partial_snapshot(&mut self, range: RangeId) {
         if let Some(replica) = self.replicas.get_mut(&range) {
             replica.mark_partial_snapshot();
@@ -222,7 +222,7 @@ impl ReplicaMux {
             self.route_effects(range, effects, out);
         }
         self.dirty = dirty;
-        self.release_chunk_reads(out);
+        self.release_part_reads(out);
         let packets = self.outbox.take(self.id, self.map_version());
         out.extend(packets.map(MuxEffect::Packet));
     }
@@ -246,9 +246,9 @@ impl ReplicaMux {
         let write_times = self.replicas().filter_map(Replica::oldest_write_ms);
         let wait_ms = write_times.min().map(|ms| now_ms.saturating_sub(ms));
         let is_moving = self.replicas().any(Replica::has_learners);
-        let max_concurrent = self.map().map_or(0, |map| map.moving.at_once);
+        let max_concurrent = self.map().map_or(0, |map| map.rebalancing.max_concurrent);
         let limits = (u64::from(max_concurrent), self.shard.1);
-        self.pacer.observe(now_ms, wait_ms, is_moving, limits);
+        self.pacer.record_sample(now_ms, wait_ms, is_moving, limits);
     }
 
     fn step_all(&mut self, now: Now, input: &Input, out: &mut Vec<MuxEffect>) {

@@ -32,7 +32,7 @@ const OVERLOAD_WAIT_MS: u64 = 50;
 /// The absolute floor of the rate, in millionths of the limit.
 const MIN_RATE_PPM: u64 = 10_000;
 
-/// The additive increase per interval while clients write. A value twenty times as large raises their p99 latency tenfold.
+/// The additive increase per interval while clients write. Twenty times this value raises the writes' p99 latency tenfold.
 const INCREASE_PPM: u64 = 50;
 
 /// The whole limit, in millionths.
@@ -87,7 +87,7 @@ impl Default for MovePacer {
 impl MovePacer {
     /// Records one tick's sample: the age of the oldest pending write, if any, and whether a move is in progress.
     /// `max_concurrent` is the node's limit on moves, which its `shard_count` shards share.
-    pub(super) fn observe(
+    pub(super) fn record_sample(
         &mut self,
         now_ms: u64,
         wait_ms: Option<u64>,
@@ -149,7 +149,7 @@ impl MovePacer {
     }
 
     /// Scales a bandwidth limit by the current rate.
-    pub(super) fn rate(&self, bytes_per_second: u64) -> u64 {
+    pub(super) fn scale_limit(&self, bytes_per_second: u64) -> u64 {
         let rate = (bytes_per_second / 1000).saturating_mul(self.rate_ppm) / (FULL_RATE_PPM / 1000);
         rate.max(1)
     }
@@ -176,13 +176,13 @@ mod tests {
 
     /// Returns the share of a limit of one million bytes per second.
     fn ppm(pacer: &MovePacer) -> u64 {
-        pacer.rate(1_000_000)
+        pacer.scale_limit(1_000_000)
     }
 
     /// Records the same write latency at the end of each adjustment interval.
     fn observe_intervals(pacer: &mut MovePacer, intervals: Range<u64>, wait_ms: Option<u64>) {
         for interval in intervals {
-            pacer.observe((interval + 1) * ADJUST_INTERVAL_MS, wait_ms, true, (4, 1));
+            pacer.record_sample((interval + 1) * ADJUST_INTERVAL_MS, wait_ms, true, (4, 1));
         }
     }
 
@@ -205,7 +205,7 @@ mod tests {
             let mut pacer = MovePacer::default();
             for interval in 0..1000 {
                 let now_ms = interval * ADJUST_INTERVAL_MS;
-                pacer.observe(now_ms, Some(baseline_ms), false, (4, 1));
+                pacer.record_sample(now_ms, Some(baseline_ms), false, (4, 1));
             }
             observe_intervals(&mut pacer, 1000..1100, Some(40));
             ppm(&pacer)
@@ -237,7 +237,7 @@ mod tests {
         let rate_after = |tick_ms: usize| {
             let mut pacer = MovePacer::default();
             for now_ms in (0..=1_000).step_by(tick_ms) {
-                pacer.observe(now_ms as u64, None, true, (4, 1));
+                pacer.record_sample(now_ms as u64, None, true, (4, 1));
             }
             ppm(&pacer)
         };
@@ -250,12 +250,12 @@ mod tests {
         let mut pacer = MovePacer::default();
         let mut started = 0;
         for now_ms in 0..=10_000 {
-            pacer.observe(now_ms, Some(1_000), true, (4, 2));
+            pacer.record_sample(now_ms, Some(1_000), true, (4, 2));
             started += pacer.available_moves();
             pacer.record_started(pacer.available_moves());
         }
         assert_eq!(ppm(&pacer), MIN_RATE_PPM);
-        assert_eq!(pacer.rate(10), 1);
+        assert_eq!(pacer.scale_limit(10), 1);
         // One move starts immediately. The node may start three more in ten seconds, 1.5 of them in each of two shards.
         assert_eq!(started, 2);
     }
@@ -276,7 +276,7 @@ mod tests {
         let started_in_ten_seconds = |max_concurrent| {
             let mut pacer = MovePacer::default();
             let started = (0..=10_000).map(|now_ms| {
-                pacer.observe(now_ms, Some(1_000), true, (max_concurrent, 1));
+                pacer.record_sample(now_ms, Some(1_000), true, (max_concurrent, 1));
                 let started = pacer.available_moves();
                 pacer.record_started(started);
                 started
@@ -290,7 +290,7 @@ mod tests {
     #[test]
     fn move_tokens_are_capped() {
         let mut pacer = MovePacer::default();
-        pacer.observe(1_000_000, None, false, (4, 1));
+        pacer.record_sample(1_000_000, None, false, (4, 1));
         assert_eq!(pacer.available_moves(), 1);
         let mut pacer = MovePacer::default();
         observe_intervals(&mut pacer, 0..200, None);
@@ -305,7 +305,7 @@ mod tests {
         observe_intervals(&mut pacer, 0..200, None);
         assert_eq!(ppm(&pacer), FULL_RATE_PPM);
         let now_ms = 200 * ADJUST_INTERVAL_MS + QUIET_PERIOD_MS;
-        pacer.observe(now_ms, Some(1), false, (4, 1));
+        pacer.record_sample(now_ms, Some(1), false, (4, 1));
         assert_eq!(ppm(&pacer), BASE_RATE_PPM);
     }
 }

@@ -11,7 +11,7 @@ use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::{Body, Message};
 use crate::ring::meta::ClusterMap;
-use trilith_redis::command::Source;
+use trilith_redis::command::WaitSource;
 use trilith_store::sorted::SortedMap;
 
 /// A batch of messages from one node to another.
@@ -155,12 +155,12 @@ pub enum PageRequest {
 }
 
 impl PeerMessage {
-    /// The size of the entries, snapshot chunk or replies in the message.
+    /// The size of the entries, snapshot part or replies in the message.
     pub fn data_bytes(&self) -> usize {
         match self {
             Self::Replica(message) => match &message.body {
                 Body::Append(append) => append.entries.iter().map(|entry| entry.bytes()).sum(),
-                Body::SnapshotPart(chunk) => chunk.bytes.len(),
+                Body::SnapshotPart(part) => part.bytes.len(),
                 _ => 0,
             },
             Self::Response { outcome, .. } | Self::ReadResponse { outcome, .. } => {
@@ -292,7 +292,7 @@ pub struct OldestWaiter {
     /// The key on which the client is blocked.
     pub key: Bytes,
     /// The kind of element that the client waits for.
-    pub source: Source,
+    pub source: WaitSource,
     /// The client's id on its node.
     pub client: u64,
     /// The time for which the client has been blocked.

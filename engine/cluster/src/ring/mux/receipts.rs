@@ -142,7 +142,7 @@ impl ReplicaMux {
             let pending = self.outbound.pending.get_mut(attempt_id);
             let collected = pending.and_then(|pending| pending.tracker.as_mut()?.replies.as_mut());
             let rest = match (position, collected) {
-                _ if !result.is_empty() => Outcome::Returned(result),
+                _ if !result.is_empty() => Outcome::CallResult(result),
                 (Ok(position), Some(collected)) if collected.next() == entry_id => {
                     collected.push(replies[position].1.clone());
                     if !collected.is_complete() {

@@ -136,7 +136,7 @@ impl ReplicaMux {
                     Some(to) => Input::Handover { to: Some(to) },
                     None => {
                         let request = self.next_internal_request();
-                        Input::Change { request, change }
+                        Input::ChangeConfig { request, change }
                     }
                 };
                 self.step_range(now, range, input, out);
@@ -205,11 +205,11 @@ impl ReplicaMux {
         let Some(map) = &self.reconciler.map else {
             return Vec::new();
         };
-        if map.moving.paused {
+        if map.rebalancing.paused {
             return Vec::new();
         }
         let moving = self.progress().moving + self.peers.other_shard_moves;
-        let mut available = usize::from(map.moving.at_once)
+        let mut available = usize::from(map.rebalancing.max_concurrent)
             .saturating_sub(moving)
             .min(self.pacer.available_moves());
         let mut started = 0;
@@ -220,8 +220,9 @@ impl ReplicaMux {
             let change = mover::next_change(replica.configuration(), &target, quorum, caught_up);
             let adds_learner =
                 matches!(&change, Some(ConfigChange::Learners { add, .. }) if !add.is_empty());
-            // The limits protect clients from the cost of copying data, and must not delay a new cluster.
-            let starts_move = adds_learner && !replica.is_blank();
+            // A range that was never written is exempt: the limits protect clients from the cost of copying data, and must
+            // not delay a new cluster.
+            let starts_move = adds_learner && !replica.has_no_writes();
             // A learner on a dead node never catches up, and must not block the creation of another.
             if starts_move && available == 0 && !is_moving(map, replica) {
                 continue;
@@ -246,7 +247,7 @@ impl ReplicaMux {
         MoveProgress {
             led: led().count(),
             in_place: led()
-                .filter(|replica| is_at_target(map, replica) && !replica.has_better_leader())
+                .filter(|replica| is_at_target(map, replica) && !replica.should_hand_over())
                 .count(),
             moving: led().filter(|replica| is_moving(map, replica)).count(),
             sent_bytes: self.throttle.sent_bytes,

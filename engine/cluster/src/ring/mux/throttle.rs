@@ -1,9 +1,9 @@
 //! Rate limit on the snapshots and entries that this node sends to new replicas, shared by all ranges and set by the
 //! cluster map.
 //!
-//! A token bucket with one token per byte. A snapshot chunk is read while any tokens remain, and charged once its size is
-//! known, so reads in flight can overdraw the bucket. Entries for learners have priority over chunks, and may overdraw it
-//! by one second's tokens: a snapshot is wasted unless its entries follow soon.
+//! A token bucket with one token per byte. A snapshot part is read while any tokens remain, and charged once its size is
+//! known, so reads in flight can overdraw the bucket. Entries for learners have priority over snapshot parts, and may
+//! overdraw it by one second's tokens: a snapshot is wasted unless its entries follow soon.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ const STANDALONE_MIN_RATE_DIVISOR: u64 = 4;
 /// A token bucket that limits the bytes sent to new replicas.
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
-    /// Queued reads of snapshot chunks: range, snapshot id, chunk number.
+    /// Queued reads of snapshot parts: range, snapshot id, part number.
     queued_reads: VecDeque<(RangeId, u64, u64)>,
     tokens: i64,
     tokens_per_second: i64,
@@ -75,24 +75,24 @@ impl ReplicaMux {
     /// Refills the token bucket. Without a cluster map there is no limit.
     pub(super) fn fill_throttle(&mut self, now: Now) {
         let rate = self.map().map_or(u64::MAX, |map| {
-            let limit = map.moving.bytes_per_second / self.shard.1;
+            let limit = map.rebalancing.bytes_per_second / self.shard.1;
             let floor = match map.mode {
                 Mode::Standalone => limit / STANDALONE_MIN_RATE_DIVISOR,
                 Mode::Cluster => 0,
             };
-            self.pacer.rate(limit).max(floor)
+            self.pacer.scale_limit(limit).max(floor)
         });
         self.throttle.fill(now.monotonic_ms, rate);
     }
 
-    /// Emits queued reads of snapshot chunks while the rate limit allows.
-    pub(super) fn release_chunk_reads(&mut self, out: &mut Vec<MuxEffect>) {
-        let settings = self.map().map(|map| map.moving);
+    /// Emits queued reads of snapshot parts while the rate limit allows.
+    pub(super) fn release_part_reads(&mut self, out: &mut Vec<MuxEffect>) {
+        let settings = self.map().map(|map| map.rebalancing);
         let may_send = |tokens: i64| settings.is_none_or(|settings| tokens > 0 && !settings.paused);
         while may_send(self.throttle.tokens)
             && let Some((range, id, number)) = self.throttle.queued_reads.pop_front()
         {
-            // A chunk is charged only once it has been read, so all queued chunks share the remaining tokens.
+            // A part is charged only once it has been read, so all queued parts share the remaining tokens.
             let effect = Effect::SnapshotRead { id, number };
             out.push(MuxEffect::Range(range, effect));
         }

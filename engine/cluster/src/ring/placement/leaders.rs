@@ -1,5 +1,5 @@
-//! Chooses each range's leader among its holders. Current leaders are kept where they fit the bounds, and each missing one
-//! is assigned by an augmenting path.
+//! Chooses each range's leader among its holders. Current leaders are kept where they fit their members' shares, and each
+//! missing one is assigned by an augmenting path.
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, IdealShare};
@@ -43,7 +43,7 @@ impl<'a> Plan<'a> {
             }
         }
         let led_counts: Vec<usize> = led.iter().map(Vec::len).collect();
-        let ideals = shares::of_leaders(roster, rows, &led_counts);
+        let ideals = shares::leader_shares(roster, rows, &led_counts);
         Self {
             shares: shares::apportion(rows.len(), &ideals),
             roster,

@@ -4,10 +4,11 @@
 //! arithmetic, so every node gets the same result, on any platform and for any order of the members. The table is only a
 //! target: each range decides which replicas vote, and when data is copied.
 //!
-//! Every bound on a table is the floor or the ceiling of a fractional solution in which each member holds the same fraction
-//! of every range. A flow with integer bounds has an integer solution, so a valid table exists, and any partial table can
-//! be extended by an augmenting path. There are three phases: `shares` computes the bounds, `replicas` keeps the existing
-//! replicas that fit and finds a path for each missing one, and `leaders` does the same for each range's leader.
+//! Every lower or upper bound on a table's counts is the floor or the ceiling of a fractional solution in which each member
+//! holds the same fraction of every range. A flow with integer bounds has an integer solution, so a valid table exists, and
+//! any partial table can be extended by an augmenting path. There are three phases: `shares` computes the bounds,
+//! `replicas` keeps the existing replicas that fit and finds a path for each missing one, and `leaders` does the same for
+//! each range's leader.
 
 mod leaders;
 mod moves;
@@ -22,7 +23,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-pub use moves::{Change, LeaderChange, Moves, moves};
+pub use moves::{LeaderChange, Moves, ReplicaChange, moves};
 pub use table::Table;
 
 pub use super::ids::NodeId;

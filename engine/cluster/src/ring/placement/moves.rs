@@ -4,7 +4,7 @@ use super::{NodeId, Table};
 
 /// A replica that a node gains or loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Change {
+pub struct ReplicaChange {
     /// The range's id.
     pub range: u16,
     /// The node that gains or loses the replica.
@@ -26,9 +26,9 @@ pub struct LeaderChange {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Moves {
     /// The replicas to create, whose data must be transferred.
-    pub added: Vec<Change>,
+    pub added: Vec<ReplicaChange>,
     /// The replicas to drop once the new ones exist.
-    pub dropped: Vec<Change>,
+    pub dropped: Vec<ReplicaChange>,
     /// The leader changes.
     pub masters: Vec<LeaderChange>,
 }
@@ -46,7 +46,7 @@ impl Moves {
 pub fn moves(old: &Table, new: &Table) -> Moves {
     let mut moves = Moves::default();
     for (range, (old, new)) in (0..).zip(old.rows().zip(new.rows())) {
-        let change = |&node| Change { range, node };
+        let change = |&node| ReplicaChange { range, node };
         let is_new = |node: &&NodeId| !old.contains(node);
         let is_dropped = |node: &&NodeId| !new.contains(node);
         moves.added.extend(new.iter().filter(is_new).map(change));
@@ -70,7 +70,7 @@ mod tests {
             Table::try_from(rows.map(|row| row.map(NodeId).to_vec()).to_vec()).unwrap()
         };
         let (old, new) = (table([[1, 2], [3, 4]]), table([[2, 1], [3, 5]]));
-        let change = |range, node| Change { range, node };
+        let change = |range, node| ReplicaChange { range, node };
         let (from, to) = (NodeId(1), NodeId(2));
         let expected = Moves {
             added: vec![change(1, NodeId(5))],

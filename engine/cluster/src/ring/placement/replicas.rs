@@ -1,5 +1,5 @@
-//! Assigns replicas to members. Existing replicas are kept where they fit the bounds, and each missing one is placed by an
-//! augmenting path.
+//! Assigns replicas to members. Existing replicas are kept where they fit the members' and zones' shares, and each missing
+//! one is placed by an augmenting path.
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, ReplicaShares};
@@ -31,7 +31,7 @@ struct Plan<'a> {
 
 impl<'a> Plan<'a> {
     fn new(roster: &'a Roster, old: &'a [OldRow], replica_count: usize) -> Self {
-        let shares = shares::of_replicas(roster, old, replica_count);
+        let shares = shares::replica_shares(roster, old, replica_count);
         let rows: Vec<Vec<usize>> = old.iter().map(|row| row.holders.clone()).collect();
         let mut member_ranges = vec![Vec::new(); roster.len()];
         for (range, row) in rows.iter().enumerate() {

@@ -101,7 +101,11 @@ pub(super) struct ReplicaShares {
 
 /// Divides replicas among zones, and those of each zone among its members. A zone's replicas are spread evenly over the
 /// ranges, so that each range is in as many zones as possible.
-pub(super) fn of_replicas(roster: &Roster, old: &[OldRow], replica_count: usize) -> ReplicaShares {
+pub(super) fn replica_shares(
+    roster: &Roster,
+    old: &[OldRow],
+    replica_count: usize,
+) -> ReplicaShares {
     let ranges = old.len();
     let weights = Weights::new(&roster.weights, replica_count);
     let mut replica_counts = vec![0; roster.len()];
@@ -131,7 +135,7 @@ pub(super) fn of_replicas(roster: &Roster, old: &[OldRow], replica_count: usize)
 
 /// Returns the ideal number of ranges that each member leads: by weight for a full member, and otherwise in proportion to
 /// its replicas.
-pub(super) fn of_leaders(
+pub(super) fn leader_shares(
     roster: &Roster,
     rows: &[Vec<usize>],
     led_counts: &[usize],

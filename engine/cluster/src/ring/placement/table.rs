@@ -80,7 +80,7 @@ impl Table {
 
     /// The number of replicas of each range.
     #[must_use]
-    pub fn copies(&self) -> usize {
+    pub fn replica_count(&self) -> usize {
         self.rows[0].len()
     }
 
@@ -103,7 +103,7 @@ impl Table {
 
     /// The preferred leader of a slot.
     #[must_use]
-    pub fn owner(&self, slot: u16) -> NodeId {
+    pub fn preferred_leader(&self, slot: u16) -> NodeId {
         self.holders(slot)[0]
     }
 
@@ -169,16 +169,19 @@ mod tests {
     #[test]
     fn single_node_owns_every_slot() {
         let table = Table::new_single(NodeId(7));
-        assert_eq!((table.range_count(), table.copies()), (RANGE_COUNT, 1));
-        assert!((0..SLOTS).all(|slot| table.owner(slot) == NodeId(7)));
+        assert_eq!(
+            (table.range_count(), table.replica_count()),
+            (RANGE_COUNT, 1)
+        );
+        assert!((0..SLOTS).all(|slot| table.preferred_leader(slot) == NodeId(7)));
         assert!((0..SLOTS).all(|slot| table.range_of_slot(slot) == range_of_slot(slot)));
     }
 
     #[test]
     fn slot_owner_is_the_first_holder_of_its_range() {
         let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
-        assert_eq!(table.owner(8191), NodeId(1));
-        assert_eq!(table.owner(8192), NodeId(2));
+        assert_eq!(table.preferred_leader(8191), NodeId(1));
+        assert_eq!(table.preferred_leader(8192), NodeId(2));
         assert_eq!(table.holders(SLOTS - 1), [NodeId(2), NodeId(3)]);
     }
 

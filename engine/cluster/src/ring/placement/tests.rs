@@ -188,7 +188,7 @@ fn draining_joining_and_zero_weight_nodes_hold_no_replicas() {
 #[test]
 fn with_fewer_than_n_members_each_holds_every_range() {
     let two = place(&single_node_table(256), &cluster(2, 1), 3);
-    assert_eq!(two.copies(), 2);
+    assert_eq!(two.replica_count(), 2);
     assert_even(&leader_counts(&two), 2, 256);
     let one = place(&two, &cluster(1, 1), 3);
     assert_eq!(one, Table::new_single(NodeId(1)));

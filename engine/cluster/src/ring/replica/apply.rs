@@ -62,7 +62,7 @@ impl Replica {
 
     /// Evicts applied entries from memory, beyond those retained for lagging followers.
     pub(super) fn trim(&mut self) {
-        if self.log.bytes() <= self.options.keep_bytes {
+        if self.log.bytes() <= self.options.retained_bytes {
             return;
         }
         let mut upto = self.applied.index;
@@ -77,6 +77,6 @@ impl Replica {
         if self.log.bytes() <= self.options.unapplied_bytes {
             upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }
-        self.log.shrink(self.options.keep_bytes, upto);
+        self.log.shrink(self.options.retained_bytes, upto);
     }
 }

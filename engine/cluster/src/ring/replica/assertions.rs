@@ -16,9 +16,9 @@ impl Replica {
 
     /// Marks the entries from `from` on as uncommitted, because the leader has different ones.
     ///
-    /// A leader can lack committed entries if W + E <= N, after an election by flagged replicas, and after `recover`. A
-    /// follower cannot distinguish these cases from a bug. It can discard such entries only until it starts to apply them,
-    /// and must become void after that (rule 10).
+    /// A leader can lack committed entries if the quorums allow lost writes (W + E <= N), after an election by replicas
+    /// that had lost entries, and after `recover`. A follower cannot distinguish these cases from a bug. It can discard such
+    /// entries only until it starts to apply them, and after that must mark itself void, that is, diverged (rule 10).
     pub(super) fn revoke_commit(&mut self, from: Index) {
         if self.has_mutation(Mutation::KeepDiverged) {
             self.applying = self.applying.min(from - 1);

@@ -24,7 +24,7 @@ impl Replica {
             Err(outcome) => self.reply(request, outcome),
             Ok(None) => {
                 let configuration = self.log.configuration().clone();
-                self.reply(request, Outcome::Changed(configuration));
+                self.reply(request, Outcome::ConfigChanged(configuration));
             }
             Ok(Some(next)) => {
                 let at = self.append_configuration(&next);
@@ -82,7 +82,7 @@ impl Replica {
     fn with_voters(&self, nodes: &[NodeId], quorum: Quorum) -> Result<Configuration, Outcome> {
         let current = self.log.configuration();
         let invalid = |reason| Err(Outcome::Rejected(Rejection::Invalid(reason)));
-        if nodes.len() != usize::from(quorum.replicas()) {
+        if nodes.len() != usize::from(quorum.replica_count()) {
             return invalid(InvalidRequest::WrongNumberOfVoters);
         }
         let mut members = Vec::with_capacity(nodes.len());
@@ -158,7 +158,7 @@ impl Replica {
             _ => return,
         };
         if let Some((_, request)) = change {
-            self.reply(request, Outcome::Changed(configuration.clone()));
+            self.reply(request, Outcome::ConfigChanged(configuration.clone()));
         }
         self.leave_when_drained();
     }
@@ -194,8 +194,8 @@ impl Replica {
         (is_known && index <= safe_index).then_some(LogId { term, index })
     }
 
-    /// The index up to which every future leader has all entries. This is the commit index if W + E > N; otherwise only the
-    /// leader can compute it.
+    /// The index up to which every future leader has all entries. This is the commit index if acknowledged writes survive
+    /// a failover (W + E > N); otherwise only the leader can compute it.
     pub(super) fn safe_index(&self) -> Index {
         if self.log.configuration().writes_survive() {
             return self.commit;
@@ -205,7 +205,7 @@ impl Replica {
         };
         let own = self.own_stored();
         let stored = |member: Member| self.stored_by(leadership, member, own);
-        let secured = self.log.configuration().secured_index(stored);
+        let secured = self.log.configuration().safe_index(stored);
         secured.min(self.commit)
     }
 

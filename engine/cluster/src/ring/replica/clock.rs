@@ -88,12 +88,13 @@ impl Replica {
         };
         let before_ms = clock.time_ms.max(self.log.last_time_ms());
         let mut time_ms = clock.at(now);
-        // If the clock cannot step back, freezing it would keep every key from expiring.
+        // A clock that is ahead is frozen only if it can step back later. Otherwise no key would expire meanwhile.
         if let Some(voters) = self.majority_time(now)
             && (self.is_clock_replicated() || !is_ahead(before_ms, voters.latest_ms))
         {
             time_ms = time_ms.min(voters.latest_ms).max(voters.earliest_ms);
-            // Otherwise a key that is set to expire ten seconds from the wall clock's time has 10,001 ms to live.
+            // Catch up with a wall clock that is slightly ahead. Otherwise a key that is set to expire ten seconds from the
+            // wall clock's time has a TTL of 10,001 ms.
             if now.wall_ms <= time_ms.saturating_add(MAX_LAG_MS) {
                 time_ms = time_ms.max(now.wall_ms);
             }
@@ -158,7 +159,7 @@ impl Replica {
 
     /// Adopts the time that the leader had when its log ended at `last`.
     pub(super) fn handle_clock_report(&mut self, time_ms: u64, last: Index) {
-        // A later entry may be a step back that has overtaken this message.
+        // Ignore the report if the log has later entries: one may be a backward clock step that has overtaken it.
         if !self.is_leader() && self.log.last().index <= last {
             self.clock = Some(ClockReading::new(time_ms, self.now));
         }

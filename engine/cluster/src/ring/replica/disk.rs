@@ -7,7 +7,7 @@ use super::Replica;
 
 /// The state of the node's storage.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct DiskState {
     /// The store rejects writes, as on a full disk.
     pub rejects_writes: bool,
     /// An operation has exceeded the stall timeout.

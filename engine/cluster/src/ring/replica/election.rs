@@ -55,8 +55,8 @@ impl Replica {
     pub(super) fn on_election_timeout(&mut self) {
         self.reset_election_timer();
         self.following.clear_leader();
-        // A disk that is still persisting the last term or vote is too slow for another: a newer term would only depose a
-        // leader that is elected in the meantime.
+        // Do not campaign while the last term or vote is still being persisted: on so slow a disk, a newer term would only
+        // depose a leader that is elected in the meantime.
         let is_stored = self.appends.is_persisted(self.state_append);
         if self.may_campaign() && is_stored && self.is_fit_to_lead() {
             self.campaign(true, false);
@@ -271,7 +271,7 @@ impl Replica {
         let by_majority = self.options.has_mutation(Mutation::ElectByMajority)
             && configuration.has_majority(has_unflagged_vote);
         let by_quorum = configuration.has_election_quorum(has_unflagged_vote) || by_majority;
-        // If all voters agree, no other replica can have an entry that the flagged ones have lost.
+        // A unanimous vote counts even with replicas that may have lost entries: no other replica can have those entries.
         let by_all = configuration.is_unanimous(has_vote);
         if !by_quorum && !by_all {
             return;
@@ -322,7 +322,7 @@ impl Replica {
             if is_request {
                 self.send(message.from, Body::Removed { at });
             }
-            // A leader that leaves the range sends this last. Campaigning is always safe.
+            // A leader that leaves the range sends a handover as its last message. Accept it, as campaigning is always safe.
             if matches!(message.body, Body::Handover) && message.term == self.state.term {
                 self.defer_until_writable(message);
             }
@@ -388,8 +388,8 @@ impl Replica {
             } => self.handle_vote_response(from, request_term, is_pre_vote, granted, flagged),
             Body::Append(append) => self.handle_append(from, append),
             Body::Report(report) => self.handle_report(from, &report),
-            Body::SnapshotPart(chunk) => self.handle_chunk(from, *chunk),
-            Body::PartStored { id, next } => self.handle_chunk_ack(from, id, next),
+            Body::SnapshotPart(part) => self.handle_part(from, *part),
+            Body::PartStored { id, next } => self.handle_part_ack(from, id, next),
             Body::Handover => self.defer_until_writable(message),
             Body::HandoverDeclined => self.handle_handover_declined(from.node),
             Body::ReadIndexRequest {

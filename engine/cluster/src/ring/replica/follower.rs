@@ -30,10 +30,10 @@ pub(super) struct FollowerState {
     unreported_bytes: usize,
     /// The commit index that the leader last sent.
     pub leader_commit: Index,
-    /// Set while the replica is flagged: a random number that a leader must echo before the replica counts towards quorums
-    /// again (rule 9).
+    /// Set while the replica is flagged as possibly having lost entries: a random number that a leader must echo before the
+    /// replica counts towards quorums again (rule 9).
     pub nonce: Option<u64>,
-    /// The index that must be durable before the flag is cleared. Set once the leader has echoed the nonce.
+    /// The index that must be durable before the lost-entries flag is cleared. Set once the leader has echoed the nonce.
     pub clear_flag_at: Option<Index>,
     pub incoming: Option<IncomingSnapshot>,
 }
@@ -121,7 +121,7 @@ impl Replica {
         self.following.round = self.following.round.max(append.round);
         self.following.leader_commit = append.commit;
         if self.state.void {
-            return self.report_missing(append.prev.index, 0, true);
+            return self.report_mismatch(append.prev.index, 0, true);
         }
         if let Err(match_hint) = self.check_log_match(&append) {
             return self.reject_append(&append, match_hint);
@@ -133,10 +133,10 @@ impl Replica {
         let upto = entries.last().map_or(append.prev.index, |last| last.index);
         let last = self.log.last();
         if !self.append_entries(entries) {
-            return self.report_missing(append.prev.index, 0, true);
+            return self.report_mismatch(append.prev.index, 0, true);
         }
         if self.log.last() != last {
-            self.discard_chunks();
+            self.discard_parts();
         }
         self.following.matched = self.following.matched.max(upto);
         if self.following.matched >= self.log.last().index {
@@ -178,9 +178,9 @@ impl Replica {
         if disagrees_on_applied && is_before_base {
             // No entry in memory matches the leader's log: the logs diverge earlier.
             self.mark_diverged(LogId::default(), self.log.base().index + 1);
-            return self.report_missing(before, 0, true);
+            return self.report_mismatch(before, 0, true);
         }
-        self.report_missing(before, match_hint, false);
+        self.report_mismatch(before, match_hint, false);
     }
 
     /// Appends new entries, truncating conflicting ones. Returns false if this replica has diverged.
@@ -229,7 +229,7 @@ impl Replica {
         let lost = self.entries_from(from);
         let entries = lost.iter().filter(|entry| entry.is_command()).count() as u64;
         self.trace(|| Event::Diverged {
-            behind: last_common,
+            last_common,
             entries,
         });
         self.emit_records();
@@ -240,7 +240,7 @@ impl Replica {
     }
 
     /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be
-    /// older than what this replica has reported, so it is also flagged until it has caught up.
+    /// older than what this replica has reported, so it is also flagged as missing entries until it has caught up.
     pub(super) fn mark_corrupt(&mut self) {
         if !self.log.configuration().writes_survive() {
             // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
@@ -272,7 +272,7 @@ impl Replica {
     pub(super) fn record_lost_writes(&mut self, mut entries: Vec<Arc<Entry>>, last_common: LogId) {
         entries.retain(|entry| entry.is_command());
         if !entries.is_empty() {
-            self.out.push(Effect::WriteLost {
+            self.out.push(Effect::SaveLostWrites {
                 entries,
                 last_common,
             });
@@ -294,7 +294,7 @@ impl Replica {
     }
 
     /// Whether this replica is an up-to-date follower with a working disk.
-    pub fn is_current(&self) -> bool {
+    pub fn is_up_to_date(&self) -> bool {
         self.following.leader.is_some()
             && !self.is_far_behind()
             && !self.is_read_only
@@ -342,7 +342,7 @@ impl Replica {
             self.following.clear_flag_at = None;
             self.state.flagged = false;
             self.record_state();
-            self.trace(|| Event::Remembered);
+            self.trace(|| Event::LossFlagCleared);
         }
     }
 
@@ -363,7 +363,7 @@ impl Replica {
         self.send_to_leader(Body::Report(report));
     }
 
-    fn report_missing(&mut self, prev_index: Index, match_hint: Index, needs_snapshot: bool) {
+    fn report_mismatch(&mut self, prev_index: Index, match_hint: Index, needs_snapshot: bool) {
         let mismatch = LogMismatch {
             prev_index,
             match_hint,
@@ -379,8 +379,8 @@ impl Replica {
         }
     }
 
-    /// Forwards a probe to the leader on behalf of a sender that is not in the local configuration. If W + E <= N, only the
-    /// leader can determine which replicas are permanently removed.
+    /// Forwards a probe to the leader on behalf of a sender that is not in the local configuration. If a failover can lose
+    /// entries (W + E <= N), only the leader can determine which replicas are permanently removed.
     pub(super) fn forward_non_member_probe(&mut self, message: &Message) {
         let from = message.from;
         let is_non_member = self.log.configuration().member(from.node) != Some(from);

@@ -23,9 +23,9 @@ pub enum Eligibility {
     Fit,
     /// The follower has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
     OnProbation,
-    /// Only other members reach the follower, so it can vote for one of them. Reported only while this node's disk has
-    /// stalled, because the blocked thread may be the one that serves a connection.
-    Detached,
+    /// Other members reach the follower, but this node does not, so it can still vote for a successor. Reported only while
+    /// this node's disk has stalled, because the blocked thread may be the one that serves the follower's connection.
+    ReachedByOthers,
     /// The follower must not lead, but can vote.
     Unfit,
     /// The follower must not lead, and may be unable to persist a vote.
@@ -174,7 +174,7 @@ impl Replica {
     }
 
     /// Whether leadership should be transferred to the preferred voter, which is reachable and eligible.
-    pub fn has_better_leader(&self) -> bool {
+    pub fn should_hand_over(&self) -> bool {
         let Role::Leader(leadership) = &self.role else {
             return false;
         };
@@ -185,7 +185,8 @@ impl Replica {
             .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
     }
 
-    /// Whether a follower is reachable, fit, unflagged and writable, and has a clock close to the members' median.
+    /// Whether a follower is reachable, fit to lead and writable, has lost no entries, and has a clock close to the
+    /// members' median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
             let is_eligible =
@@ -198,7 +199,7 @@ impl Replica {
         follower.skew_ms.abs_diff(median_skew_ms) > self.options.max_skew_ms
     }
 
-    /// The followers that would hand leadership back because of their clocks. Empty unless this is the leader.
+    /// The followers whose clocks are too skewed for them to keep leadership. Empty unless this is the leader.
     pub fn skewed_followers(&self) -> Vec<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();

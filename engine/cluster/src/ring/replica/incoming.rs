@@ -1,108 +1,108 @@
-//! The follower's side of a snapshot transfer: stores the chunks in order, and installs the snapshot (rules 10, 13).
+//! The follower's side of a snapshot transfer: stores the parts in order, and installs the snapshot (rules 10, 13).
 
 use bytes::Bytes;
 
 use super::log::term_at_index;
-use super::snapshots::MAX_INFLIGHT_CHUNKS;
+use super::snapshots::MAX_INFLIGHT_PARTS;
 use super::{MemoryLog, Replica};
 use crate::ring::effect::{Effect, HardState};
 use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Body, SnapshotHead, SnapshotPart};
+use crate::ring::message::{Body, SnapshotHeader, SnapshotPart};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
 /// A snapshot that is being received.
 pub(super) struct IncomingSnapshot {
-    head: SnapshotHead,
-    /// The chunk that the store needs next. An estimate until the store has responded, as it may have chunks from before a
-    /// restart.
+    head: SnapshotHeader,
+    /// The snapshot part that the store needs next. An estimate until the store has responded, as it may have parts from
+    /// before a restart.
     next: u64,
-    /// The received chunks that are not stored yet, by number, each with whether it is the last.
+    /// The received snapshot parts that are not stored yet, by number, each with whether it is the last.
     waiting: SortedMap<u64, (Bytes, bool)>,
     /// Whether the entries that the snapshot discards have been recorded as lost writes.
     has_recorded_losses: bool,
     pub is_installing: bool,
 }
 
-/// Whether the store holds chunks of a snapshot.
+/// Whether the store has parts of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ChunkState {
+pub(super) enum PartState {
     None,
     Stored,
-    /// A chunk is being written. No other snapshot effect is emitted until that completes.
+    /// A snapshot part is being written. No other snapshot effect is emitted until that completes.
     Storing,
 }
 
 impl Replica {
-    /// Records that the store has snapshot chunks from before a restart.
+    /// Records that the store has snapshot parts from before a restart.
     pub fn mark_partial_snapshot(&mut self) {
-        self.chunk_state = ChunkState::Stored;
+        self.part_state = PartState::Stored;
     }
 
-    /// Drops the chunks of a snapshot that is no longer needed.
-    pub(super) fn discard_chunks(&mut self) {
+    /// Drops the parts of a snapshot that is no longer needed.
+    pub(super) fn discard_parts(&mut self) {
         self.following.incoming = None;
-        if self.chunk_state == ChunkState::Stored {
-            self.chunk_state = ChunkState::None;
+        if self.part_state == PartState::Stored {
+            self.part_state = PartState::None;
             self.out.push(Effect::DiscardParts);
         }
     }
 
-    pub(super) fn handle_chunk(&mut self, from: Member, chunk: SnapshotPart) {
+    pub(super) fn handle_part(&mut self, from: Member, part: SnapshotPart) {
         if self.is_leader() {
             return;
         }
         self.follow(from);
-        self.following.leader_commit = self.following.leader_commit.max(chunk.head.at.index);
+        self.following.leader_commit = self.following.leader_commit.max(part.head.at.index);
         if self.is_read_only {
             let report = self.build_report(0, None);
             return self.send_to_leader(Body::Report(report));
         }
-        if self.is_applied_entry_lost(&chunk) {
+        if self.is_applied_entry_lost(&part) {
             self.mark_diverged(LogId::default(), self.log.base().index + 1);
         }
-        let at = chunk.head.at;
-        if !self.state.void && self.covers_snapshot(at, &chunk) {
+        let at = part.head.at;
+        if !self.state.void && self.covers_snapshot(at, &part) {
             self.following.matched = self.following.matched.max(at.index);
             self.commit_upto(at.index);
             return self.report_stored_now();
         }
-        self.queue_chunk(chunk);
-        self.store_next_chunk();
+        self.queue_part(part);
+        self.store_next_part();
     }
 
-    fn queue_chunk(&mut self, chunk: SnapshotPart) {
-        let (id, number) = (chunk.head.id, chunk.number);
+    fn queue_part(&mut self, part: SnapshotPart) {
+        let (id, number) = (part.head.id, part.number);
         let existing = self.following.incoming.take();
         let existing = existing.filter(|existing| existing.head.id == id);
-        let is_in_first_window = number < MAX_INFLIGHT_CHUNKS;
+        let is_in_first_window = number < MAX_INFLIGHT_PARTS;
         let mut incoming = existing.unwrap_or_else(|| IncomingSnapshot {
-            head: chunk.head.clone(),
+            head: part.head.clone(),
             next: if is_in_first_window { 0 } else { number },
             waiting: SortedMap::new(),
             has_recorded_losses: false,
             is_installing: false,
         });
         if number == 0 && !std::mem::replace(&mut incoming.has_recorded_losses, true) {
-            self.record_snapshot_losses(&chunk);
+            self.record_snapshot_losses(&part);
         }
         let next = incoming.next;
-        if number >= next && number - next < MAX_INFLIGHT_CHUNKS {
-            incoming.waiting.insert(number, (chunk.bytes, chunk.last));
+        if number >= next && number - next < MAX_INFLIGHT_PARTS {
+            incoming.waiting.insert(number, (part.bytes, part.last));
         }
         self.following.incoming = Some(incoming);
-        if number != next && self.chunk_state != ChunkState::Storing {
+        if number != next && self.part_state != PartState::Storing {
             self.send_to_leader(Body::PartStored { id, next });
         }
     }
 
-    fn store_next_chunk(&mut self) {
-        if self.chunk_state != ChunkState::Storing
+    fn store_next_part(&mut self) {
+        if self.part_state != PartState::Storing
             && let Some(incoming) = &mut self.following.incoming
             && let Some((bytes, last)) = incoming.waiting.remove(&incoming.next)
         {
-            self.chunk_state = ChunkState::Storing;
+            self.part_state = PartState::Storing;
             self.out.push(Effect::StorePart {
                 id: incoming.head.id,
                 number: incoming.next,
@@ -114,43 +114,43 @@ impl Replica {
 
     /// Whether the leader's log conflicts with a committed entry that this replica has applied. Only the crash of enough
     /// machines undoes a commit, after which the leader may have too few entries to reveal the conflict by an append.
-    fn is_applied_entry_lost(&self, chunk: &SnapshotPart) -> bool {
-        let leader_term = term_at_index(&chunk.terms, self.applied.index);
+    fn is_applied_entry_lost(&self, part: &SnapshotPart) -> bool {
+        let leader_term = term_at_index(&part.terms, self.applied.index);
         !self.state.void
             && self.log.configuration().writes_survive()
             && leader_term.is_some_and(|term| term != self.applied.term)
     }
 
     /// Whether this replica already has everything in a snapshot.
-    fn covers_snapshot(&self, at: LogId, chunk: &SnapshotPart) -> bool {
+    fn covers_snapshot(&self, at: LogId, part: &SnapshotPart) -> bool {
         if self.log.configuration().writes_survive() {
             // Applied entries are committed, so they match the leader's log.
             return at.index <= self.applied.index || self.log.term_at(at.index) == Some(at.term);
         }
-        let common = self.log.last_common(&chunk.terms, Index::MAX);
+        let common = self.log.last_common(&part.terms, Index::MAX);
         let agrees = common.is_some_and(|common| common.index >= self.applied.index.min(at.index));
         agrees && self.log.term_at(at.index) == Some(at.term)
     }
 
-    /// If W + E <= N, records the local entries that a snapshot discards as lost writes (rule 10).
-    fn record_snapshot_losses(&mut self, chunk: &SnapshotPart) {
+    /// If the quorums allow lost writes (W + E <= N), records the local entries that a snapshot discards as lost (rule 10).
+    fn record_snapshot_losses(&mut self, part: &SnapshotPart) {
         if self.log.configuration().writes_survive() || self.state.void {
             return;
         }
-        let last_common = self.log.last_common(&chunk.terms, Index::MAX);
+        let last_common = self.log.last_common(&part.terms, Index::MAX);
         let last_common = last_common.unwrap_or_default();
         let lost = self.entries_from(last_common.index.max(self.log.base().index) + 1);
         self.record_lost_writes(lost, last_common);
     }
 
-    pub(super) fn on_chunk_stored(&mut self, id: u64, next: Option<u64>) {
-        self.chunk_state = ChunkState::Stored;
+    pub(super) fn on_part_stored(&mut self, id: u64, next: Option<u64>) {
+        self.part_state = PartState::Stored;
         let incoming = self.following.incoming.as_mut();
         match (incoming.filter(|incoming| incoming.head.id == id), next) {
             (Some(incoming), Some(next)) => {
                 incoming.next = next;
                 let is_in_window =
-                    |number: &u64| (next..next + MAX_INFLIGHT_CHUNKS).contains(number);
+                    |number: &u64| (next..next + MAX_INFLIGHT_PARTS).contains(number);
                 incoming.waiting.retain(|number, _| is_in_window(number));
                 self.send_to_leader(Body::PartStored { id, next });
             }
@@ -166,7 +166,7 @@ impl Replica {
             }
             (None, _) => {}
         }
-        self.store_next_chunk();
+        self.store_next_part();
     }
 
     pub(super) fn on_snapshot_installed(&mut self, id: u64) {
@@ -174,16 +174,16 @@ impl Replica {
         let Some(incoming) = incoming.take_if(|incoming| incoming.head.id == id) else {
             return;
         };
-        let SnapshotHead {
+        let SnapshotHeader {
             at,
             time_ms,
             configuration,
-            configured_at,
+            config_index,
             ..
         } = incoming.head;
-        self.chunk_state = ChunkState::None;
+        self.part_state = PartState::None;
         self.abandon_undecided();
-        self.log = MemoryLog::new(at, time_ms, vec![(configured_at, configuration)]);
+        self.log = MemoryLog::new(at, time_ms, vec![(config_index, configuration)]);
         // The clock may have stepped back in the entries that the snapshot replaces.
         self.clock = None;
         self.appends.reset(at.index);

@@ -21,7 +21,7 @@ use trilith_store::sorted::SortedMap;
 
 pub(super) struct Leadership {
     pub since_ms: u64,
-    /// The index of the empty entry that started the term. Strong reads and membership changes wait until it is committed
+    /// The index of the no-op entry that started the term. Strong reads and membership changes wait until it is committed
     /// (rule 3).
     pub term_start: Index,
     pub followers: SortedMap<NodeId, FollowerProgress>,
@@ -50,7 +50,7 @@ pub(super) struct FollowerProgress {
     pub member: Member,
     /// The index up to which the follower has durably stored the leader's log.
     pub stored: Index,
-    /// The newest round when `stored` was reported. Responses to later rounds must not report a lower index.
+    /// The newest confirmation round when `stored` was reported. Responses to later rounds must not report a lower index.
     pub stored_round: u64,
     /// The index of the next entry to send.
     pub next: Index,
@@ -86,7 +86,7 @@ pub(super) struct FollowerProgress {
     /// Whether the follower has declined a handover in this term.
     pub has_declined: bool,
     pub eligibility: Eligibility,
-    /// The newest round in which the follower reported a nonce.
+    /// The newest confirmation round in which the follower reported that it may have lost entries.
     pub flagged_round: u64,
     /// The last nonce that was echoed, and the log's last index at that time.
     pub nonce_echo: Option<(u64, Index)>,
@@ -145,12 +145,12 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether the follower is neither flagged nor read-only, so that new entries can count as stored on it.
+    /// Whether the follower has lost no entries and is not read-only, so that new entries can count as stored on it.
     pub(super) fn can_acknowledge(&self) -> bool {
         self.nonce.is_none() && !self.is_read_only
     }
 
-    /// The index that counts towards quorums: `stored`, or 0 while the follower is flagged.
+    /// The index that counts towards quorums: `stored`, or 0 while the follower may have lost entries.
     pub(super) fn quorum_index(&self) -> Index {
         if self.nonce.is_some() { 0 } else { self.stored }
     }
@@ -161,8 +161,8 @@ impl Replica {
         let last = self.log.last();
         let term = self.state.term;
         if self.state.flagged {
-            // This replica has the most up-to-date log of all voters. Entries that no replica has are lost, and are
-            // reported.
+            // Clear the lost-entries flag: this replica has the most up-to-date log of all voters. Entries that no replica
+            // has are lost, and are reported.
             self.state.flagged = false;
             self.record_state();
         }
@@ -192,13 +192,13 @@ impl Replica {
             removal_notices: Vec::new(),
             removed_since_ms: None,
         }));
-        self.discard_chunks();
+        self.discard_parts();
         self.following = super::FollowerState::new(None);
         // Without clock reports from the intervening leaders, this replica's reading is stale.
         self.clock = self.clock.filter(|_| self.is_clock_replicated());
         self.update_followers();
         self.update_majority_time();
-        self.append(Content::Empty);
+        self.append(Content::NoOp);
         self.heartbeat();
         self.resume_reads_as_leader();
     }
@@ -288,7 +288,7 @@ impl Replica {
             return;
         };
         let term = self.state.term;
-        self.trace(|| Event::SteppedDown { term, why: reason });
+        self.trace(|| Event::SteppedDown { term, reason });
         // A follower does not campaign in the same term again. Any matched index referred to another leader's log.
         self.following.begin_term();
         self.track_undecided(leadership.writes);

@@ -238,7 +238,7 @@ mod tests {
             index,
             time_ms: index * 10,
             seed: 0,
-            content: Content::Empty,
+            content: Content::NoOp,
         })
     }
 

@@ -23,12 +23,12 @@ mod handover;
 mod incoming;
 mod ownership;
 // Omitted from the WebAssembly modules, which have a size budget.
+mod accessors;
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
 mod leadership;
 mod log;
 mod mutation;
-mod observe;
 mod options;
 mod output;
 mod read_only;
@@ -56,13 +56,13 @@ use trilith_store::random::Random;
 
 use appends::AppendTracker;
 use clock::ClockReading;
-use disk::Disk;
+use disk::DiskState;
 use election::VoteTally;
 use follower::FollowerState;
-use incoming::ChunkState;
+use incoming::PartState;
 use leadership::Leadership;
 use log::MemoryLog;
-use reads::Reads;
+use reads::ClientReads;
 use replication::LearnerBudget;
 use scrub::ScrubState;
 use undecided::UndecidedWrite;
@@ -136,15 +136,16 @@ pub struct Replica {
     applied_time_ms: u64,
     /// The highest index that has been flushed to SSTables.
     flushed: Index,
-    /// If W + E <= N: the first entry that this replica accepted as a former leader, or before a restart, and that no
-    /// leader is known to have. Entries from this index on are retained, to be reported if they are lost (rule 10).
+    /// If a failover can lose writes (W + E <= N): the first entry that this replica accepted as a former leader, or before
+    /// a restart, and that no leader is known to have. Entries from this index on are retained, to be reported if they are
+    /// lost (rule 10).
     at_risk_from: Index,
 
     role: Role,
     /// The writes that were pending when this replica stepped down.
     undecided: Vec<UndecidedWrite>,
     following: FollowerState,
-    chunk_state: ChunkState,
+    part_state: PartState,
     election_deadline_ms: u64,
     last_tick_ms: u64,
     /// Whether the last tick was late because the process was paused. Never set for two consecutive ticks.
@@ -153,12 +154,12 @@ pub struct Replica {
     next_fast_retry_ms: u64,
     /// A handover message or vote request that waits until a test write to the log is durable.
     deferred_message: Option<Message>,
-    reads: Reads,
+    reads: ClientReads,
     scrubs: ScrubState,
     learner_budget: LearnerBudget,
     /// The pending request to make this replica the range's sole voter.
     recovery_request: Option<RequestId>,
-    disk: Disk,
+    disk: DiskState,
     /// Whether the store currently cannot persist records.
     is_read_only: bool,
     /// The node is shutting down.
@@ -224,7 +225,7 @@ impl Replica {
         let last = log.last().index;
         let mut rng = Random::new(seed);
         let following = FollowerState::new(state.flagged.then(|| rng.next()));
-        let reads = Reads::new(rng.next());
+        let reads = ClientReads::new(rng.next());
         let mut replica = Self {
             id: range,
             me,
@@ -249,7 +250,7 @@ impl Replica {
             role: Role::Follower,
             undecided: Vec::new(),
             following,
-            chunk_state: ChunkState::None,
+            part_state: PartState::None,
             election_deadline_ms: 0,
             last_tick_ms: 0,
             was_paused: false,
@@ -259,7 +260,7 @@ impl Replica {
             scrubs: ScrubState::default(),
             learner_budget: LearnerBudget::unlimited(),
             recovery_request: None,
-            disk: Disk::default(),
+            disk: DiskState::default(),
             is_read_only: false,
             is_stopping: false,
             is_terminated: false,
@@ -271,7 +272,7 @@ impl Replica {
         if replica.has_mutation(Mutation::RunAhead) {
             replica.raise_commit(last);
         }
-        replica.checked(|_| ());
+        replica.with_checks(|_| ());
         replica
     }
 
@@ -301,14 +302,14 @@ impl Replica {
             self.detect_clock_step(before);
             self.advance_clock(now);
         }
-        self.checked(action);
+        self.with_checks(action);
         std::mem::swap(&mut self.out, out);
     }
 
     /// A stub for the method in `invariants`, which WebAssembly builds omit.
     #[cfg(target_os = "unknown")]
     #[inline(always)]
-    fn checked<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
+    fn with_checks<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
         action(self)
     }
 
@@ -362,10 +363,10 @@ impl Replica {
             Input::OpenGate => self.open_gate(),
             Input::Read { request, level } => self.read(request, level),
             Input::AdvanceClock { request } => self.advance_log_time(request),
-            Input::StepBack(swept) => self.step_back(swept),
+            Input::StepClockBack(swept) => self.step_back(swept),
             Input::Applied { upto, replies } => self.on_applied(upto, replies),
             Input::Flushed { upto } => self.on_flushed(upto),
-            Input::Change { request, change } => self.propose_change(request, change),
+            Input::ChangeConfig { request, change } => self.propose_change(request, change),
             Input::Handover { to } => self.hand_over(to),
             Input::Recover { request } => self.recover(request),
             Input::Scrub => self.scrub(),
@@ -377,8 +378,8 @@ impl Replica {
                 number,
                 bytes,
                 last,
-            } => self.on_chunk_read(id, number, bytes, last),
-            Input::PartStored { id, next } => self.on_chunk_stored(id, next),
+            } => self.on_part_read(id, number, bytes, last),
+            Input::PartStored { id, next } => self.on_part_stored(id, next),
             Input::SnapshotInstalled { id } => self.on_snapshot_installed(id),
         }
     }
@@ -507,7 +508,7 @@ impl Replica {
             let configuration = self.log.configuration();
             let nodes = |members: &[Member]| members.iter().map(|member| member.node).collect();
             let outgoing = configuration.outgoing.as_ref();
-            let event = Event::Configured {
+            let event = Event::ConfigChanged {
                 at,
                 voters: nodes(&configuration.voters.members),
                 outgoing: outgoing.map_or(Vec::new(), |side| nodes(&side.members)),
@@ -527,7 +528,7 @@ pub(super) fn request_of(input: &Input) -> Option<RequestId> {
         | Input::Read { request, .. }
         | Input::AdvanceClock { request }
         | Input::Recover { request }
-        | Input::Change { request, .. } => Some(*request),
+        | Input::ChangeConfig { request, .. } => Some(*request),
         _ => None,
     }
 }

@@ -20,7 +20,7 @@ pub struct Options {
     /// A read is rejected if it is not confirmed within this time. The client may retry it on another node.
     pub read_timeout_ms: u64,
     /// The size of the applied entries that are retained in memory for lagging followers.
-    pub keep_bytes: usize,
+    pub retained_bytes: usize,
     /// The maximum size of uncommitted entries.
     pub uncommitted_bytes: usize,
     /// The maximum size of the committed entries that a follower has been sent but has not applied. The same amount is
@@ -72,7 +72,7 @@ impl Default for Options {
             election_ms: 400,
             append_timeout_ms: 400,
             read_timeout_ms: 2_000,
-            keep_bytes: 1 << 20,
+            retained_bytes: 1 << 20,
             uncommitted_bytes: 16 << 20,
             unapplied_bytes: 16 << 20,
             scrub_bytes: 8 << 20,

@@ -63,7 +63,7 @@ impl Replica {
     /// Grants exclusive ownership if the replica is the only member and is idle. Until the ownership is
     /// [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the storage's state.
     pub fn grant(&mut self, now: Now) -> Option<Ownership> {
-        self.checked(|replica| replica.try_grant(now))
+        self.with_checks(|replica| replica.try_grant(now))
     }
 
     fn try_grant(&mut self, now: Now) -> Option<Ownership> {
@@ -94,7 +94,7 @@ impl Replica {
 
     /// Takes back the ownership. All of its entries must have been applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
-        self.checked(|replica| replica.continue_after(ownership));
+        self.with_checks(|replica| replica.continue_after(ownership));
     }
 
     fn continue_after(&mut self, ownership: &Ownership) {

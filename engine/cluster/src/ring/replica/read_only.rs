@@ -63,7 +63,8 @@ impl Replica {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.newer_term_seen_ms >= Some(since_ms))
         };
-        // A stalled follower still accepts entries, and a full one may not have reported to this leader yet.
+        // Being available is not enough: a follower with a stalled disk still accepts entries, and one with a full disk
+        // may not have reported that yet.
         let can_store_vote = |member: Member| {
             leadership.followers.get(&member.node).is_some_and(|peer| {
                 peer.eligibility != Eligibility::Unwritable
@@ -77,7 +78,7 @@ impl Replica {
         };
         let is_detached = |member: Member| {
             (leadership.followers.get(&member.node)).is_some_and(|peer| {
-                peer.eligibility == Eligibility::Detached && peer.nonce.is_none()
+                peer.eligibility == Eligibility::ReachedByOthers && peer.nonce.is_none()
             })
         };
         let counts = |member| can_vote(member) || is_detached(member);
@@ -98,7 +99,7 @@ impl Replica {
     }
 
     /// Whether a read-only leader keeps leading despite its outstanding append: it has committed an entry of its term, so
-    /// its followers follow it in a durable term.
+    /// its followers have persisted that term.
     pub(super) fn is_read_only_leader(&self) -> bool {
         self.is_leader() && self.is_read_only && self.commit >= self.term_start()
     }

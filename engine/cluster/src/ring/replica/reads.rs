@@ -16,7 +16,7 @@ use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
 /// The pending reads of this replica's own clients.
-pub(super) struct Reads {
+pub(super) struct ClientReads {
     /// The confirmed reads, by the index that must be applied first.
     awaiting_apply: SortedMap<Index, Vec<RequestId>>,
     /// The reads that await a read index from the leader, by token.
@@ -60,7 +60,7 @@ enum Requester {
     Replica(Member, u64),
 }
 
-impl Reads {
+impl ClientReads {
     /// Tokens count up from `first_token`, which must differ from those before a restart: a response to an old token may
     /// still be in flight, and its index would miss later writes.
     pub(super) fn new(first_token: u64) -> Self {
@@ -186,7 +186,7 @@ impl Replica {
         match level {
             ReadLevel::Weak => true,
             ReadLevel::Strong { .. } => false,
-            ReadLevel::Configured => !self.log.configuration().reads_are_strong(),
+            ReadLevel::Default => !self.log.configuration().reads_are_strong(),
         }
     }
 
@@ -201,7 +201,7 @@ impl Replica {
     }
 
     fn read_strong(&mut self, request: RequestId, min_replicas: u8) {
-        if min_replicas > self.log.configuration().voters.quorum.replicas() {
+        if min_replicas > self.log.configuration().voters.quorum.replica_count() {
             let rejection = Rejection::Invalid(InvalidRequest::TooManyReplicas);
             return self.reply(request, Outcome::Rejected(rejection));
         }
@@ -313,8 +313,8 @@ impl Replica {
     }
 
     /// If one follower's response would confirm all waiting reads, returns the follower that has acknowledged the newest
-    /// round. If it fails, the next regular heartbeat goes to all. Requires announced commits, or the other followers would
-    /// learn of commits late.
+    /// round. If it does not respond, the next regular heartbeat goes to all. Requires `announces_commits`, or the other
+    /// followers would learn of commits late.
     fn sole_confirmer(&self) -> Option<NodeId> {
         let leadership = self.leadership()?;
         if !self.options.announces_commits || leadership.next_heartbeat_ms <= self.now.monotonic_ms
@@ -451,7 +451,7 @@ impl Replica {
         let index = if is_new_enough {
             last
         } else {
-            self.append(Content::Empty).index
+            self.append(Content::NoOp).index
         };
         self.read_at(request, index);
     }

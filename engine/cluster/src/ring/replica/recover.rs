@@ -25,7 +25,7 @@ impl Replica {
         self.step_down("it is made the whole range");
         self.following = FollowerState::new(None);
         let last = self.log.last();
-        self.trace(|| Event::Recovered { behind: last });
+        self.trace(|| Event::Recovered { last });
         let skipped = MIN_SKIPPED_TERMS + self.rng.below(MIN_SKIPPED_TERMS);
         self.set_vote(self.state.term + skipped, Some(self.me.node));
         (self.state.flagged, self.state.void) = (false, false);

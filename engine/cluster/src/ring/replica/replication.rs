@@ -275,7 +275,7 @@ impl Replica {
         }
         let was_flagged = follower.nonce.is_some();
         if was_flagged && report.nonce.is_none() && report.round <= follower.flagged_round {
-            // A delayed report from before the follower was flagged. It may claim entries that have since been lost.
+            // Ignore a delayed report from before the follower lost entries. It may claim entries that are now gone.
             return;
         }
         if report.nonce.is_some() {
@@ -347,7 +347,7 @@ impl Replica {
             follower.stored = 0;
             return self.begin_snapshot(node);
         }
-        // The follower has lost stored entries in a machine crash, or in a rollback that no witness detected.
+        // The follower has lost stored entries in a machine crash, or in a data directory rollback that no member detected.
         let is_unflagged_loss = report.nonce.is_none()
             && report.round > follower.stored_round
             && mismatch.match_hint < mismatch.prev_index

@@ -1,6 +1,6 @@
 //! Scrubbing: compares the replicas' states at one index (rule 13), and replaces a replica that differs.
 //!
-//! The leader appends an empty entry, and notifies the followers before they can have applied it. At that entry, every
+//! The leader appends a no-op entry, and notifies the followers before they can have applied it. At that entry, every
 //! replica computes a digest of a span of its keys; one that was notified too late does not respond. The majority's digest
 //! is taken as correct. With two members, the leader's wins; with more, two conflicting digests need a third. The next
 //! scrub continues after the span, or repeats it if the result was inconclusive.
@@ -52,7 +52,7 @@ impl Replica {
         if !may_append || !is_ready || self.log.configuration().has_one_member() {
             return;
         }
-        let at = self.append(Content::Empty);
+        let at = self.append(Content::NoOp);
         let (span, body) = self.next_span(at.index);
         self.scrubs.requested = Some((at, span));
         for member in self.log.configuration().members() {
@@ -163,7 +163,7 @@ impl Replica {
         let majority = digests.values().copied().find(has_majority);
         let Some(correct) = majority.or((members.len() < 3).then_some(own)) else {
             if digests.len() == members.len() {
-                self.emit_event(Event::Undecided { at });
+                self.emit_event(Event::ScrubInconclusive { at });
                 self.scrubs.from = next;
             }
             return;
@@ -203,7 +203,7 @@ impl Replica {
         let reported = self.scrubs.reported.take_if(|id| id.index == at);
         let is_current_term = reported.is_some_and(|id| id.term == self.state.term);
         if is_current_term && !self.is_leader() && !self.state.void {
-            // The replica may have started to campaign since it sent its digest, and a void replica must not lead.
+            // The replica may have started to campaign since it sent its digest, and a corrupt replica must not lead.
             self.role = Role::Follower;
             self.mark_corrupt();
         }

@@ -1,4 +1,4 @@
-//! The leader's side of a snapshot transfer, in chunks, to a follower whose next entries are no longer in the log (rule 8).
+//! The leader's side of a snapshot transfer, in parts, to a follower whose next entries are no longer in the log (rule 8).
 
 use bytes::Bytes;
 
@@ -7,11 +7,11 @@ use super::{Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Body, SnapshotHead, SnapshotPart};
+use crate::ring::message::{Body, SnapshotHeader, SnapshotPart};
 use crate::ring::trace::Event;
 
-/// The maximum number of chunks that have been sent but not yet stored.
-pub(super) const MAX_INFLIGHT_CHUNKS: u64 = 8;
+/// The maximum number of snapshot parts that have been sent but not yet stored.
+pub(super) const MAX_INFLIGHT_PARTS: u64 = 8;
 
 /// The numbers of heartbeats without progress before the first and later retransmissions of the window. More frequent ones
 /// would not help a follower with a slow disk.
@@ -27,35 +27,35 @@ pub(super) struct OutgoingSnapshot {
     pub id: u64,
     /// The snapshot's index. The follower needs the entries after it.
     pub from: Index,
-    head: Option<SnapshotHead>,
-    /// The next chunk that the follower expects.
+    head: Option<SnapshotHeader>,
+    /// The next snapshot part that the follower expects.
     expected: u64,
-    /// The next chunk to send.
+    /// The next snapshot part to send.
     next: u64,
-    /// The highest chunk number that is known to exist.
+    /// The highest part number that is known to exist.
     last_known: u64,
     is_reading: bool,
     /// The number of heartbeats since the last progress.
     idle_heartbeats: u32,
-    /// The last chunk with a large value, and the time by which it should have arrived.
-    large_chunk: Option<(u64, u64)>,
+    /// The last snapshot part with a large value, and the time by which it should have arrived.
+    large_part: Option<(u64, u64)>,
 }
 
 impl OutgoingSnapshot {
-    /// Whether a large chunk may still be in transit. Resending it would only delay it.
-    fn has_large_chunk_in_transit(&self, now_ms: u64) -> bool {
-        self.large_chunk
+    /// Whether a large snapshot part may still be in transit. Resending it would only delay it.
+    fn has_large_part_in_transit(&self, now_ms: u64) -> bool {
+        self.large_part
             .is_some_and(|(number, until_ms)| self.expected <= number && now_ms < until_ms)
     }
 
-    /// Allows a large chunk time in proportion to its size. Retransmissions get none, so that a dead follower still times
-    /// out.
-    fn allow_transfer(&mut self, number: u64, now_ms: u64, transfer_ms: u64) {
+    /// Extends the timeout of a large snapshot part in proportion to its size. Retransmissions get no extension, so that a
+    /// dead follower still times out.
+    fn extend_timeout(&mut self, number: u64, now_ms: u64, transfer_ms: u64) {
         if transfer_ms > 0 && self.idle_heartbeats < FIRST_RESEND_HEARTBEATS {
-            let in_transit = self.has_large_chunk_in_transit(now_ms);
-            let earlier = self.large_chunk.filter(|_| in_transit);
+            let in_transit = self.has_large_part_in_transit(now_ms);
+            let earlier = self.large_part.filter(|_| in_transit);
             let from_ms = earlier.map_or(now_ms, |(_, until_ms)| until_ms);
-            self.large_chunk = Some((number, from_ms + transfer_ms));
+            self.large_part = Some((number, from_ms + transfer_ms));
         }
     }
 
@@ -82,7 +82,7 @@ impl Replica {
             last_known: 0,
             is_reading: false,
             idle_heartbeats: 0,
-            large_chunk: None,
+            large_part: None,
         }));
         self.out.push(Effect::SnapshotOpen { id });
     }
@@ -103,27 +103,27 @@ impl Replica {
     }
 
     pub(super) fn on_snapshot_opened(&mut self, id: u64, at: LogId, time_ms: u64) {
-        let (configured_at, configuration) = self.log.configuration_at(at.index).clone();
+        let (config_index, configuration) = self.log.configuration_at(at.index).clone();
         let Some((member, outgoing)) = self.outgoing(id) else {
             return self.out.push(Effect::SnapshotClose { id });
         };
         outgoing.from = at.index;
-        outgoing.head = Some(SnapshotHead {
+        outgoing.head = Some(SnapshotHeader {
             id,
             at,
             time_ms,
             configuration,
-            configured_at,
+            config_index,
         });
         let to = member.node;
-        self.read_next_chunk(id);
+        self.read_next_part(id);
         self.trace(|| Event::SnapshotStarted { to, at });
     }
 
-    /// Requests a read of the next chunk, if the window is not full. Earlier versions drop chunks that arrive out of order.
-    fn read_next_chunk(&mut self, id: u64) {
+    /// Requests a read of the next part, if the window is not full. Earlier versions drop parts that arrive out of order.
+    fn read_next_part(&mut self, id: u64) {
         let window = match self.is_upgraded {
-            true => MAX_INFLIGHT_CHUNKS,
+            true => MAX_INFLIGHT_PARTS,
             false => 1,
         };
         let Some((_, outgoing)) = self.outgoing(id) else {
@@ -137,7 +137,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn on_chunk_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
+    pub(super) fn on_part_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
         let (terms, now_ms) = (self.log.terms().to_vec(), self.now.monotonic_ms);
         let transfer_ms = self.options.transfer_ms(bytes.len() as u64);
         let Some((member, outgoing)) = self.outgoing(id) else {
@@ -147,20 +147,20 @@ impl Replica {
         outgoing.last_known = outgoing.last_known.max(number + u64::from(!last));
         if let Some(head) = outgoing.head.clone().filter(|_| number == outgoing.next) {
             outgoing.next += 1;
-            outgoing.allow_transfer(number, now_ms, transfer_ms);
-            let chunk = SnapshotPart {
+            outgoing.extend_timeout(number, now_ms, transfer_ms);
+            let part = SnapshotPart {
                 head,
                 number,
                 last,
                 bytes,
                 terms,
             };
-            self.send(member, Body::SnapshotPart(Box::new(chunk)));
+            self.send(member, Body::SnapshotPart(Box::new(part)));
         }
-        self.read_next_chunk(id);
+        self.read_next_part(id);
     }
 
-    pub(super) fn handle_chunk_ack(&mut self, from: Member, id: u64, next: u64) {
+    pub(super) fn handle_part_ack(&mut self, from: Member, id: u64, next: u64) {
         let now_ms = self.now.monotonic_ms;
         if let Some(follower) = self.follower_mut(from.node) {
             follower.last_seen_ms = Some(now_ms);
@@ -171,17 +171,17 @@ impl Replica {
         if next > outgoing.expected && next <= outgoing.last_known {
             outgoing.next = outgoing.next.max(next);
         } else if next < outgoing.expected && outgoing.idle_heartbeats > 1 {
-            // The follower has lost chunks. While the transfer makes progress, a lower number is only a delayed
+            // The follower has lost snapshot parts. While the transfer makes progress, a lower number is only a delayed
             // acknowledgement.
             outgoing.next = next;
         } else {
             return;
         }
         (outgoing.expected, outgoing.idle_heartbeats) = (next, 0);
-        self.read_next_chunk(id);
+        self.read_next_part(id);
     }
 
-    /// Resends chunks that may have been lost, and abandons transfers to unresponsive followers.
+    /// Resends snapshot parts that may have been lost, and abandons transfers to unresponsive followers.
     pub(super) fn drive_snapshots(&mut self) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
@@ -193,7 +193,7 @@ impl Replica {
             };
             if outgoing.is_reading
                 || outgoing.head.is_none()
-                || outgoing.has_large_chunk_in_transit(self.now.monotonic_ms)
+                || outgoing.has_large_part_in_transit(self.now.monotonic_ms)
             {
                 continue;
             }
@@ -211,7 +211,7 @@ impl Replica {
             }
         }
         for id in resend {
-            self.read_next_chunk(id);
+            self.read_next_part(id);
         }
     }
 }

@@ -17,12 +17,12 @@ const MAX_SAMPLE_AGE_TIMEOUTS: u64 = 3;
 
 /// Inclusive lower and upper bounds on the current time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Interval {
+pub(super) struct TimeInterval {
     pub earliest_ms: u64,
     pub latest_ms: u64,
 }
 
-impl Interval {
+impl TimeInterval {
     const UNKNOWN: Self = Self {
         earliest_ms: 0,
         latest_ms: u64::MAX,
@@ -59,7 +59,7 @@ impl Interval {
 /// The leader's view of all voters' clocks.
 pub(super) struct VoterClocks {
     /// At `updated_ms`, a majority of the clocks had reached the lower bound, and a majority had not passed the upper one.
-    majority: Interval,
+    majority: TimeInterval,
     updated_ms: u64,
     /// Set while the leader waits for a majority to agree: at the start of its term, and after a step of its own clock.
     poll_deadline_ms: Option<u64>,
@@ -68,7 +68,7 @@ pub(super) struct VoterClocks {
 impl VoterClocks {
     pub(super) fn polling(deadline_ms: u64) -> Self {
         Self {
-            majority: Interval::UNKNOWN,
+            majority: TimeInterval::UNKNOWN,
             updated_ms: 0,
             poll_deadline_ms: Some(deadline_ms),
         }
@@ -97,12 +97,12 @@ struct Sample {
 }
 
 impl Sample {
-    fn at(self, now: Now) -> Interval {
+    fn at(self, now: Now) -> TimeInterval {
         let reading_at = |monotonic_ms| ClockReading {
             time_ms: self.wall_ms,
             monotonic_ms,
         };
-        Interval {
+        TimeInterval {
             earliest_ms: reading_at(self.received_ms).at(now),
             latest_ms: reading_at(self.sent_ms).at(now),
         }
@@ -111,36 +111,36 @@ impl Sample {
 
 impl Replica {
     /// The bounds on the time according to a majority of the voters. `None` unless this replica leads and has polled them.
-    pub(super) fn majority_time(&self, now: Now) -> Option<Interval> {
+    pub(super) fn majority_time(&self, now: Now) -> Option<TimeInterval> {
         let clocks = &self.leadership()?.clocks;
         if clocks.is_polling() || self.has_mutation(Mutation::IgnoreClockSteps) {
             return None;
         }
         if self.is_sole_voter() || self.has_mutation(Mutation::FollowOwnClock) {
-            return Some(Interval::exactly(now.wall_ms));
+            return Some(TimeInterval::exactly(now.wall_ms));
         }
         let elapsed_ms = now.monotonic_ms.saturating_sub(clocks.updated_ms);
         Some(clocks.majority.later_by(elapsed_ms))
     }
 
-    fn clock_of(&self, member: Member) -> Interval {
+    fn clock_of(&self, member: Member) -> TimeInterval {
         if member == self.me {
-            return Interval::exactly(self.now.wall_ms);
+            return TimeInterval::exactly(self.now.wall_ms);
         }
         let max_age_ms = MAX_SAMPLE_AGE_TIMEOUTS * self.options.election_ms;
         self.follower(member.node)
             .filter(|follower| follower.member == member)
             .and_then(|follower| follower.clock.sample)
             .filter(|sample| self.now.monotonic_ms <= sample.sent_ms + max_age_ms)
-            .map_or(Interval::UNKNOWN, |sample| sample.at(self.now))
+            .map_or(TimeInterval::UNKNOWN, |sample| sample.at(self.now))
     }
 
     /// Derives the majority's bounds from the samples, and clamps the range's clock to them.
     pub(super) fn update_majority_time(&mut self) {
         let (now, configuration) = (self.now, self.log.configuration());
-        let majority = Interval {
+        let majority = TimeInterval {
             earliest_ms: configuration.majority_value(|member| self.clock_of(member).earliest_ms),
-            // Inverted, so that the value which a majority has reached is the one that it has not passed.
+            // The bitwise NOT reverses the order, which yields the earliest time that a majority has not passed.
             latest_ms: !configuration.majority_value(|member| !self.clock_of(member).latest_ms),
         };
         let Role::Leader(leadership) = &mut self.role else {

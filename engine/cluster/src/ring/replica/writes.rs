@@ -113,7 +113,7 @@ impl Replica {
             return Err(Outcome::Rejected(Rejection::Busy));
         }
         let configuration = self.log.configuration();
-        if min_replicas > configuration.voters.quorum.replicas() {
+        if min_replicas > configuration.voters.quorum.replica_count() {
             let rejection = Rejection::Invalid(InvalidRequest::TooManyReplicas);
             return Err(Outcome::Rejected(rejection));
         }
@@ -133,11 +133,12 @@ impl Replica {
     /// entries stay in memory until a follower has them.
     fn exceeds_memory_limit(&self) -> bool {
         let options = &self.options;
-        let max_bytes = options.uncommitted_bytes + options.unapplied_bytes + options.keep_bytes;
+        let max_bytes =
+            options.uncommitted_bytes + options.unapplied_bytes + options.retained_bytes;
         self.log.bytes() > max_bytes && !self.log.configuration().writes_survive()
     }
 
-    /// Whether a member was seen recently, is not flagged, and accepts entries.
+    /// Whether a member was seen recently, has lost no entries, and accepts new ones.
     pub(super) fn is_available(&self, leadership: &Leadership, member: Member) -> bool {
         let is_available =
             |follower: &FollowerProgress| follower.can_acknowledge() && self.is_reachable(follower);

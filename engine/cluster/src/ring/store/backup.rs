@@ -132,8 +132,8 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         position(self.status.applied)
     }
 
-    /// The last entry that changed the keys, or a later entry if that is unknown. Two backups of a range with the same
-    /// value contain the same keys, except for keys that have expired in between.
+    /// The last entry that changed the keys, or a later entry if that is unknown. Two backups of a range with the same last
+    /// change contain the same keys, except for keys that have expired in between.
     pub fn last_change(&self) -> Position {
         position(self.status.last_change)
     }
@@ -182,8 +182,9 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             if !is_alive(record.deadline_ms, self.status.applied.time_ms) {
                 continue;
             }
-            let (home, (key_type, is_chunked)) = (record.home, Type::decode(record.value_type)?);
-            if key_type != Type::String || home.database != 0 {
+            let (namespace, (key_type, is_chunked)) =
+                (record.namespace, Type::decode(record.value_type)?);
+            if key_type != Type::String || namespace.database != 0 {
                 return Err(backup_error(
                     "the range has collections or databases other than 0; use a newer version of trilith backup",
                 ));
@@ -194,7 +195,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
                 deadline_ms: record.deadline_ms,
             };
             if is_chunked {
-                item.value = self.items.read_chunked(home, item.value).await?;
+                item.value = self.items.read_chunked(namespace, item.value).await?;
             }
             bytes = bytes.saturating_sub(item.key.len() + item.value.len());
             part.push(item);

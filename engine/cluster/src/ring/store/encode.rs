@@ -56,7 +56,7 @@ pub(super) fn entry_meta(LogId { term, index }: LogId, time_ms: u64) -> EntryMet
     }
 }
 
-pub(super) fn member(stored: &StoredRange) -> Member {
+pub(super) fn member_of(stored: &StoredRange) -> Member {
     Member {
         node: NodeId(stored.node),
         incarnation: LogId::from_number(stored.incarnation),
@@ -72,7 +72,7 @@ pub(super) fn is_sole_voter(node: u64, incarnation: u128, configuration: &[u8]) 
     Configuration::decode(configuration).is_ok_and(|configuration| configuration.is_sole_voter(me))
 }
 
-pub(super) fn recovered(stored: StoredRange) -> Result<RecoveredReplica> {
+pub(super) fn recovered_replica(stored: StoredRange) -> Result<RecoveredReplica> {
     let (at, members) = &stored.config;
     let mut configurations = vec![(*at, Configuration::decode(members)?)];
     for entry in &stored.entries {
@@ -83,7 +83,7 @@ pub(super) fn recovered(stored: StoredRange) -> Result<RecoveredReplica> {
     let applied = log_id(stored.applied);
     Ok(RecoveredReplica {
         range: stored.range,
-        me: member(&stored),
+        me: member_of(&stored),
         state: hard_state(&stored.hard_state),
         configurations,
         applied,

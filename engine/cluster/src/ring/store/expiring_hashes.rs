@@ -19,8 +19,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub async fn expiring_hashes(&self) -> Option<HashCounts> {
         let mut sum = HashCounts::default();
         for range in 0..self.mode().range_count() {
-            let census = self.census(range).await.ok()?;
-            if !(0..DATABASES).any(|database| census.has_field_deadlines(database)) {
+            let range_meta = self.range_meta(range).await.ok()?;
+            if !(0..DATABASES).any(|database| range_meta.has_field_deadlines(database)) {
                 continue;
             }
             let cached = || self.commands().expiring_hashes().range_counts(range);

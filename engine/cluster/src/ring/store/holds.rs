@@ -31,7 +31,7 @@ impl Holds {
         self.has_any.load(Relaxed)
     }
 
-    /// Whether `owner` still has a hold, in which case its chunks must not be swept.
+    /// Whether `owner` still has a hold on keys, in which case the chunks of its build must not be swept.
     pub fn has_owner(&self, owner: u64) -> bool {
         self.by_owner.lock().contains_key(&owner)
     }

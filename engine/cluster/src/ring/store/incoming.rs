@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{RangeStore, encode, invalid, span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::RangeId;
-use crate::ring::message::SnapshotHead;
+use crate::ring::message::SnapshotHeader;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
 use trilith_store::codec::Decoder;
 use trilith_store::ranges::{Counts, Ingest, IngestPart, IngestRecord, Replacement};
@@ -98,7 +98,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub async fn install_snapshot(
         &self,
         range: RangeId,
-        head: &SnapshotHead,
+        head: &SnapshotHeader,
         state: HardState,
     ) -> Result<()> {
         self.retry_when_full(|| self.try_install(range, head, state))
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     async fn try_install(
         &self,
         range: RangeId,
-        head: &SnapshotHead,
+        head: &SnapshotHeader,
         state: HardState,
     ) -> Result<()> {
         let stored = self.stored_range(range)?;
@@ -120,7 +120,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             incarnation: stored.incarnation,
             destroyed: false,
             hard_state: encode::stored_hard_state(&state),
-            config: (head.configured_at, head.configuration.encode()),
+            config: (head.config_index, head.configuration.encode()),
             applied: encode::entry_meta(head.at, head.time_ms),
             counts: Counts::default(),
         };

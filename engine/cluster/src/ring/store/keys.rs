@@ -6,8 +6,8 @@ use super::{RangeStore, invalid};
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Namespace, Type};
 use trilith_redis::command::{
-    Census, DatabaseCounts, KeyRange, KeySnapshot, Reply, ReplyQuota, census_key, internal_key,
-    key_at_rank, keys_in_order, random_key_by_seeking,
+    DatabaseCounts, KeyRange, KeySnapshot, RangeMeta, Reply, ReplyQuota, internal_key, key_at_rank,
+    keys_in_order, random_key_by_seeking, range_meta_key,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Range, Scan};
@@ -59,19 +59,19 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     async fn database_counts_of(&self, range: u16) -> Result<DatabaseCounts> {
         let ranges = self.ranges();
         let total = ranges.counts(range.into());
-        let census = self.census(range).await?;
+        let range_meta = self.range_meta(range).await?;
         // The apply lock may be unavailable for a long time while the disk is full.
-        if census == Census::default() || self.transient_error().is_some() {
-            return Ok(census.database_counts(total));
+        if range_meta == RangeMeta::default() || self.transient_error().is_some() {
+            return Ok(range_meta.database_counts(total));
         }
-        // The census and the counts are consistent only between entries.
+        // The range's metadata record and its key counts are consistent only between entries.
         let _applying = ranges.begin_apply().await?;
-        let census = self.census(range).await?;
-        Ok(census.database_counts(ranges.counts(range.into())))
+        let range_meta = self.range_meta(range).await?;
+        Ok(range_meta.database_counts(ranges.counts(range.into())))
     }
 
-    pub(crate) async fn census(&self, range: u16) -> Result<Census> {
-        Census::decode(self.db().get(&census_key(range)).await?.as_deref())
+    pub(crate) async fn range_meta(&self, range: u16) -> Result<RangeMeta> {
+        RangeMeta::decode(self.db().get(&range_meta_key(range)).await?.as_deref())
     }
 
     /// The number of keys in all ranges and databases, including expired keys that are not removed yet.
@@ -86,21 +86,21 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Storage errors.
     pub async fn keys(
         &self,
-        home: Namespace,
+        namespace: Namespace,
         (prefix, after): (&[u8], Option<&[u8]>),
         budget: &mut KeyBudget,
         now_ms: u64,
         mut visit: impl FnMut(&[u8], Type),
     ) -> Result<Option<Bytes>> {
-        let mut bounds = Range::prefix(&internal_key(home, prefix));
+        let mut bounds = Range::prefix(&internal_key(namespace, prefix));
         if let Some(key) = after.filter(|&key| key >= prefix) {
             if !key.starts_with(prefix) {
                 return Ok(None);
             }
-            bounds.start = Some([&internal_key(home, key)[..], &[0]].concat().into());
+            bounds.start = Some([&internal_key(namespace, key)[..], &[0]].concat().into());
         }
         let snapshot = KeySnapshot::new(self.ranges());
-        let mut keys = snapshot.scan((home, now_ms), bounds)?;
+        let mut keys = snapshot.scan((namespace, now_ms), bounds)?;
         while let Some((key, key_type)) = keys.next().await? {
             if let Some(key_type) = key_type {
                 visit(key, key_type);
@@ -128,7 +128,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<Reply> {
         let quota = ReplyQuota::new(self.max_command_bytes());
         let snapshot = KeySnapshot::new(self.ranges());
-        keys_in_order(keys, homes(ranges, database), quota, &snapshot).await
+        keys_in_order(keys, namespaces(ranges, database), quota, &snapshot).await
     }
 
     /// Returns the live key at `rank`, counting through the ranges in order, or the last key if there are fewer. Each range
@@ -143,7 +143,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         rank: u64,
     ) -> Result<Option<Bytes>> {
         let snapshot = KeySnapshot::new(self.ranges());
-        key_at_rank(homes(ranges, database), rank, &snapshot).await
+        key_at_rank(namespaces(ranges, database), rank, &snapshot).await
     }
 
     /// Returns a random live key from the first non-empty range. Each range is paired with its current time.
@@ -156,9 +156,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         database: u8,
     ) -> Result<Option<Bytes>> {
         let snapshot = KeySnapshot::new(self.ranges());
-        for home in homes(ranges, database) {
+        for namespace in namespaces(ranges, database) {
             let rng = Random::new(self.db().runtime().seed());
-            if let Some(key) = random_key_by_seeking(home, rng, &snapshot).await? {
+            if let Some(key) = random_key_by_seeking(namespace, rng, &snapshot).await? {
                 return Ok(Some(key));
             }
         }
@@ -171,12 +171,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 }
 
-fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> {
-    let home = |&(range, now_ms): &(RangeId, u64)| {
+fn namespaces(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> {
+    let namespace = |&(range, now_ms): &(RangeId, u64)| {
         let range = data_range_number(range).ok()?;
         Some((Namespace { range, database }, now_ms))
     };
-    ranges.iter().filter_map(home).collect()
+    ranges.iter().filter_map(namespace).collect()
 }
 
 /// Converts the id of a data range to its 16-bit number.

@@ -13,7 +13,7 @@ use super::RangeStore;
 use crate::ring::entry::{Content, Entry, EntryExt as _};
 use crate::ring::ids::{LogId, META, RangeId};
 use trilith_redis::command::command_in;
-use trilith_store::archive::draft_of;
+use trilith_store::archive::temp_file_for;
 use trilith_store::db::Context;
 use trilith_store::fifo_lock::FifoLock;
 use trilith_store::storage::{Durability, Reader, Writer};
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ///
     /// # Errors
     /// Storage errors, after which the caller must not discard the entries.
-    pub async fn write_lost(
+    pub async fn save_lost_writes(
         &self,
         range: RangeId,
         entries: &[Arc<Entry>],
@@ -116,10 +116,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         for entry in entries {
             write_line(&mut lines, range, entry, last_common);
         }
-        self.retry_when_full(|| self.try_write_lost(&lines)).await
+        self.retry_when_full(|| self.try_save_lost_writes(&lines))
+            .await
     }
 
-    async fn try_write_lost(&self, lines: &str) -> Result<()> {
+    async fn try_save_lost_writes(&self, lines: &str) -> Result<()> {
         let LostWrites { lock, backlog } = &*self.inner.lost;
         let _guard = lock.acquire().await;
         if let Some(backlog) = &mut *backlog.lock() {
@@ -185,7 +186,7 @@ async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
 
 /// Writes a new file, and replaces the old one with it once it is durable.
 async fn create(storage: &impl Storage, bytes: &[u8]) -> Result<()> {
-    let draft = draft_of(LOST_WRITES);
+    let draft = temp_file_for(LOST_WRITES);
     append_and_sync(storage.create(draft.clone()).await?, bytes).await?;
     storage.replace(draft, object()).await
 }
@@ -220,7 +221,7 @@ fn write_line(text: &mut String, range: RangeId, entry: &Entry, last_common: Log
         "range {range} index {index} term {term} time {time_ms} behind {last_common}: "
     );
     match &entry.content {
-        Content::Empty => text.push_str("(nothing)"),
+        Content::NoOp => text.push_str("(nothing)"),
         Content::Configuration(_) => {
             let members = entry.configuration().map(|next| next.members());
             let _ = write!(text, "(members) {:?}", members.unwrap_or_default());

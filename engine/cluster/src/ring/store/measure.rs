@@ -27,28 +27,28 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             self.ranges().pin()
         };
         for database in 0..DATABASES {
-            let home = Namespace { range, database };
-            let measured = self.measure_database(&pin, home).await;
+            let namespace = Namespace { range, database };
+            let measured = self.measure_database(&pin, namespace).await;
             measured.inspect_err(|_| sizes.invalidate(range))?;
         }
         Ok(())
     }
 
-    async fn measure_database(&self, pin: &Pin<S, R>, home: Namespace) -> Result<()> {
-        let (sizes, (start, end)) = (self.commands().data_size(), key_record_bounds(home));
+    async fn measure_database(&self, pin: &Pin<S, R>, namespace: Namespace) -> Result<()> {
+        let (sizes, (start, end)) = (self.commands().data_size(), key_record_bounds(namespace));
         let mut scan = pin.scan(Range::between(&start, &end))?;
         let (mut bytes, mut records) = (0, 0_u64);
         while let Some((_, is_alive)) = scan.next_key().await? {
             let (key, _) = scan.current();
             if is_alive && Type::decode(scan.value_type())?.1 {
-                let mut lookups = self.ranges().lookups(pin.seq());
+                let mut lookups = self.ranges().reader(pin.seq());
                 bytes += lookups.run(|state| stored_size(state, key)).await?;
             } else if is_alive {
                 bytes += key_size(key, scan.value_len()?, scan.deadline_ms());
             }
             records += 1;
             if records.is_multiple_of(RECORDS_PER_YIELD) {
-                if !sizes.add_scanned(home, std::mem::take(&mut bytes))
+                if !sizes.add_scanned(namespace, std::mem::take(&mut bytes))
                     || self.ranges().has_stopped()
                 {
                     break;
@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 self.ranges().context().runtime().breathe().await;
             }
         }
-        sizes.add_scanned(home, bytes);
+        sizes.add_scanned(namespace, bytes);
         Ok(())
     }
 }

@@ -125,7 +125,8 @@ fn span_of(range: RangeId) -> Result<Span> {
 /// The maximum entries of one range to apply before yielding, so that a range that is catching up does not delay the ranges
 /// that clients wait for.
 const MAX_ENTRIES_PER_YIELD: usize = 64;
-/// The limit in standalone mode, where only the meta range waits. A yield moves the rest to another thread.
+/// The maximum entries per yield in standalone mode, where the only other range is the meta range. Each yield moves the
+/// remaining work to another thread.
 const MAX_ENTRIES_PER_YIELD_STANDALONE: usize = 2048;
 
 /// The internal key of the state of [`META`].
@@ -150,9 +151,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let opening = OpeningRanges::begin(storage.clone(), runtime, commands, options).await?;
         let (ranges, archiver) = (opening.ranges(), Archiver::open(&opening).await);
         let db = opening.finish().await?;
-        let stored = ranges.stored().into_iter();
+        let stored = ranges.stored_ranges().into_iter();
         let live = stored.filter(|stored| !stored.destroyed);
-        let recovered = live.map(encode::recovered).collect::<Result<Vec<_>>>()?;
+        let recovered = live
+            .map(encode::recovered_replica)
+            .collect::<Result<Vec<_>>>()?;
         let incoming = ranges.staged_ingests(span_of).await?;
         let inner = Arc::new(Inner {
             replay: replay::ReplayState::new(&recovered),
@@ -176,10 +179,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// The replicas that were destroyed on this node. They are never recreated with the same incarnation.
     pub fn destroyed(&self) -> Vec<(RangeId, Member)> {
-        let stored = self.ranges().stored().into_iter();
+        let stored = self.ranges().stored_ranges().into_iter();
         stored
             .filter(|stored| stored.destroyed)
-            .map(|stored| (stored.range, encode::member(&stored)))
+            .map(|stored| (stored.range, encode::member_of(&stored)))
             .collect()
     }
 
@@ -196,7 +199,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Whether the store has ever had a replica, which fixes its mode.
     pub(crate) fn has_had_replica(&self) -> bool {
-        !self.ranges().stored().is_empty()
+        !self.ranges().stored_ranges().is_empty()
     }
 
     /// Sets the mode of a store that has never had a replica. Durable on return.
@@ -309,7 +312,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 if is_clock_step(first) {
                     self.inner.clock_steps_back.fetch_add(1, SeqCst);
                 }
-                // A backward clock step is counted only once all earlier entries are visible.
+                // A backward clock step starts a new batch, so that it is counted only once all earlier entries are visible.
                 let is_replay = self.is_replayed(range, first);
                 let joins_batch = |next: &&Arc<Entry>| {
                     !is_clock_step(next) && (!is_replay || self.is_replayed(range, next))
@@ -446,7 +449,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Returns the persisted state of a replica that has not been destroyed.
     fn stored_range(&self, range: RangeId) -> Result<StoredRange> {
-        let mut ranges = self.ranges().stored().into_iter();
+        let mut ranges = self.ranges().stored_ranges().into_iter();
         ranges
             .find(|stored| stored.range == range && !stored.destroyed)
             .ok_or_else(|| invalid(format!("this node has no replica of range {range}")))

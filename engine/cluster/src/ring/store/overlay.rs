@@ -11,14 +11,14 @@ use trilith_redis::command::{
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{Pin, ScopedPin};
-use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
+use trilith_store::ranges::{Changes, RangeDb, RecordReader, Records};
 use trilith_store::{Result, Runtime, Storage};
 
 /// A pinned state on which commands run. Their writes never reach the store.
 pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
     store: &'a RangeStore<S, R>,
     scoped_pin: ScopedPin<'a, S, R>,
-    lookups: Lookups<'a, S, R, CommandMachine>,
+    lookups: RecordReader<'a, S, R, CommandMachine>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -29,7 +29,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub(super) fn overlay_on<'a>(&'a self, scoped_pin: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
         Overlay {
             store: self,
-            lookups: self.ranges().lookups(scoped_pin.seq()),
+            lookups: self.ranges().reader(scoped_pin.seq()),
             scoped_pin,
         }
     }
@@ -87,7 +87,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 
     /// Returns a pin of the state that outlives the overlay.
     pub(crate) fn pin(&self) -> Pin<S, R> {
-        self.store.ranges().extend_pin(&self.scoped_pin)
+        self.store.ranges().to_owned_pin(&self.scoped_pin)
     }
 
     /// Connects the paged parts of a reply to this state, which they pin until they are dropped.
@@ -125,7 +125,7 @@ struct PinnedPages<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
     fn next(&self) -> std::pin::Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
-            let mut lookups = self.ranges.lookups(self.pin.seq());
+            let mut lookups = self.ranges.reader(self.pin.seq());
             lookups.run(|chunks| self.pager.lock()(chunks)).await
         })
     }

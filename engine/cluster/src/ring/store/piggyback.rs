@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::RangeStore;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::LogId;
-use trilith_redis::command::{Command, ReadSummary, Reply, Scope, read_now};
+use trilith_redis::command::{Command, ReadSummary, Reply, Scope, try_read_inline};
 use trilith_store::db::Pin;
 use trilith_store::ranges::Records;
 use trilith_store::{Result, Runtime, Storage};
@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         while let Some(read) = next_read(pending, entry) {
             let seed = self.read_seed(&read.command);
             let scope = Scope::for_short_read(self.mode(), entry.time_ms, seed, read.can_stream);
-            let result = state.and_then(|state| read_now(&read.command, state, scope));
+            let result = state.and_then(|state| try_read_inline(&read.command, state, scope));
             let Some((reply, reads)) = result else {
                 return true;
             };

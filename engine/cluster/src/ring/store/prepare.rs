@@ -11,8 +11,8 @@ use super::RangeStore;
 use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, METERED_SINCE, Quota, Scope,
-    State, apply, command_in, prefetch_for_maintenance, prefetch_hash,
+    ApplyParams, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, METERED_SINCE, Quota,
+    Scope, State, apply, command_in, prefetch_for_maintenance, prefetch_hash,
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
@@ -56,11 +56,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         *self.inner.limits.lock()
     }
 
-    /// The limits and quota to record in new entries.
-    pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
-        Bounds {
+    /// Returns the parameters to record in new entries, with this node's collection size limits and `quota`.
+    pub(crate) fn apply_params(&self, quota: Quota) -> ApplyParams {
+        ApplyParams {
             limits: self.limits(),
-            ..Bounds::with_quota(quota)
+            ..ApplyParams::with_quota(quota)
         }
     }
 
@@ -72,14 +72,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         &self,
         command: &Command,
         payload: &[u8],
-        bounds: Option<Bounds>,
+        params: Option<ApplyParams>,
     ) -> Result<()> {
         if payload.len() < SIZE_CHECK_THRESHOLD_BYTES {
             return Ok(());
         }
         let (db, mut needs) = (self.ranges(), EntryFootprint::default());
-        if let Some(quota @ Quota::Memory(_)) = bounds.map(|bounds| bounds.quota)
-            && command.needs_bounds(quota)
+        if let Some(quota @ Quota::Memory(_)) = params.map(|params| params.quota)
+            && command.needs_params(quota)
         {
             return db.check_size(payload.len(), &needs);
         }
@@ -184,11 +184,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub(crate) async fn read_ahead_for_sweep(&self, range: u16, payloads: &[Bytes], now_ms: u64) {
         let mut scope = Scope {
             ranges: range..range + 1,
-            bounds: self.bounds(Quota::Memory(u64::MAX)),
+            params: self.apply_params(Quota::Memory(u64::MAX)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
         // Use the same semantics as at apply.
-        scope.bounds.semantics = METERED_SINCE;
+        scope.params.semantics = METERED_SINCE;
         for payload in payloads {
             let read = |state: &mut State<'_>| prefetch_for_maintenance(payload, state);
             // An error recurs when the entry is applied.
@@ -203,7 +203,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         // The concurrent runs share the memory limit of one command.
         let max_bytes = self.max_command_bytes() / MAX_CONCURRENT_LOADS as u64;
         let scope = Scope {
-            bounds: self.bounds(Quota::Memory(max_bytes)),
+            params: self.apply_params(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, seed)
         };
         self.load_for(&scope, |state| apply(command, state).map(drop))

@@ -7,8 +7,8 @@ use crate::ring::ids::{Index, RangeId};
 use bytes::Bytes;
 use trilith_redis::collection::{Namespace, StoredValue, Type, first_field_deadline};
 use trilith_redis::command::{
-    Bounds, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, internal_key,
-    is_alive, read_now,
+    ApplyParams, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, internal_key,
+    is_alive, try_read_inline,
 };
 use trilith_store::db::{Meta, Pin};
 use trilith_store::{Result, Runtime, Storage};
@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     #[inline]
     pub(crate) fn get_cached(
         &self,
-        home: Namespace,
+        namespace: Namespace,
         key: &[u8],
         now_ms: impl Fn() -> u64,
         out: &mut Vec<u8>,
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             (meta.value_type == Type::String.encode(false) && is_alive).then_some(true)
         };
         self.ranges()
-            .get_now(&internal_key(home, key), out, alive)
+            .try_get(&internal_key(namespace, key), out, alive)
             .ok()?
     }
 
@@ -126,8 +126,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let applied = self.ranges().status(range).ok()?.applied;
         // The clock steps back when the step's entry is appended, but the state's time only when it is applied.
         let now_ms = || clock().max(applied.time_ms);
-        let (home, mut value) = (self.mode().namespace_of(database, key), Vec::new());
-        let is_found = self.get_cached(home, key, now_ms, &mut value)?;
+        let (namespace, mut value) = (self.mode().namespace_of(database, key), Vec::new());
+        let is_found = self.get_cached(namespace, key, now_ms, &mut value)?;
         let status = self.ranges().status(range).ok()?;
         let is_valid = !status.is_replacing
             && status.applied.index >= min_index
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         now_ms: u64,
     ) -> Option<(Reply, ReadSummary)> {
         let scope = self.read_scope(command, now_ms, Paging::IfLong);
-        read_now(command, self.overlay().records(), scope)
+        try_read_inline(command, self.overlay().records(), scope)
     }
 
     /// Whether a command that [may read a lot](Command::may_read_whole_value) is known to read little in the current state.
@@ -153,8 +153,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (overlay, database) = (self.overlay(), command.split_database().0);
         let max_bytes = self.limits().increment_bytes();
         let is_small = |key: &Bytes| {
-            let home = self.mode().namespace_of(database, key);
-            let record = overlay.records().get(&internal_key(home, key));
+            let namespace = self.mode().namespace_of(database, key);
+            let record = overlay.records().get(&internal_key(namespace, key));
             record.is_ok_and(|record| {
                 record.is_none_or(|(bytes, meta)| {
                     Type::decode(meta.value_type).is_ok_and(|(_, is_large)| {
@@ -164,14 +164,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             })
         };
         let scope = Scope {
-            bounds: self.bounds(Quota::Memory(max_bytes)),
+            params: self.apply_params(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
-        // One whole string always fits the quota, so a trial of DIGEST would read all of it and succeed.
+        // Do not try DIGEST: one whole string always fits the quota, so the trial would read all of it and succeed.
         let is_digest =
             matches!(command.split_database().1, Command::Call(call) if call.name() == "digest");
         command.keys().all(is_small)
-            || !is_digest && read_now(command, overlay.records(), scope).is_some()
+            || !is_digest && try_read_inline(command, overlay.records(), scope).is_some()
     }
 
     /// Whether any of a command's keys may be a large hash with fields that have expired by `by_ms`.
@@ -218,7 +218,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let seed = self.read_seed(command);
         Scope {
             paging,
-            bounds: Bounds::with_quota(Quota::Memory(self.max_command_bytes())),
+            params: ApplyParams::with_quota(Quota::Memory(self.max_command_bytes())),
             ..Scope::at(self.mode(), now_ms, seed)
         }
     }

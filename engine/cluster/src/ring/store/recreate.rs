@@ -24,9 +24,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         time_ms: u64,
         map: Option<Bytes>,
     ) -> Result<RecoveredReplica> {
-        let stored = self.ranges().stored().into_iter();
+        let stored = self.ranges().stored_ranges().into_iter();
         let mut live = stored.filter(|stored| stored.range == range && !stored.destroyed);
-        match live.next().map(encode::recovered).transpose()? {
+        match live.next().map(encode::recovered_replica).transpose()? {
             None => {
                 self.create_replica(range, me, &Configuration::unknown())
                     .await?

@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         recent.prepare(&mut search);
         loop {
             // Each step uses fresh lookups, so that the records that it loaded are released.
-            let mut lookups = self.ranges().lookups(pin.seq());
+            let mut lookups = self.ranges().reader(pin.seq());
             if let Some(result) = lookups.run(|chunks| search.step(chunks)).await? {
                 recent.record(&result);
                 return Ok(result);

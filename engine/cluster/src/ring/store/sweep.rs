@@ -31,8 +31,8 @@ pub struct SweepCursor {
     deadlines: SortedMap<u8, Vec<u8>>,
     /// For each database, the internal key at which to resume in the index of field deadlines.
     fields: SortedMap<u8, Vec<u8>>,
-    /// The earliest field deadline that was skipped because its key has a hold.
-    held_ms: Option<u64>,
+    /// The earliest field deadline that was skipped because a build has a hold on its key.
+    skipped_ms: Option<u64>,
     /// The internal key of the last collection that was swept, which may have more chunks.
     garbage: Option<Vec<u8>>,
 }
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (mut payloads, mut next_ms) =
             self.next_expirations(range, cursor, now_ms, true).await?;
         let range = data_range_number(range)?;
-        if self.census(range).await?.garbage > 0 {
+        if self.range_meta(range).await?.garbage_count > 0 {
             let sweeps = self.garbage_chunks(range, cursor).await?;
             payloads.extend((!sweeps.is_empty()).then(|| sweep_payload(&sweeps)));
             payloads.extend(self.prune_payloads(range).await?);
@@ -85,22 +85,23 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<SweepBatch> {
         let range = data_range_number(range)?;
         let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
-        let census = self.census(range).await?;
-        for database in census.databases_with_deadlines() {
-            let home = Namespace { range, database };
-            let (expired, later_ms) = self.expired_keys(home, cursor, now_ms).await?;
+        let range_meta = self.range_meta(range).await?;
+        for database in range_meta.databases_with_deadlines() {
+            let namespace = Namespace { range, database };
+            let (expired, later_ms) = self.expired_keys(namespace, cursor, now_ms).await?;
             payloads.extend((!expired.is_empty()).then(|| expire_payload(database, &expired)));
             next_ms.extend(later_ms);
         }
-        for database in (0..DATABASES).filter(|&database| census.has_field_deadlines(database)) {
-            let home = Namespace { range, database };
+        for database in (0..DATABASES).filter(|&database| range_meta.has_field_deadlines(database))
+        {
+            let namespace = Namespace { range, database };
             let (due, later_ms) = self
-                .hashes_with_expired_fields(home, cursor, now_ms, skip_held)
+                .hashes_with_expired_fields(namespace, cursor, now_ms, skip_held)
                 .await?;
             if !due.is_empty() {
                 payloads.push(expire_fields_payload(self.limits(), database, &due));
             }
-            next_ms.extend(later_ms.into_iter().chain(cursor.held_ms));
+            next_ms.extend(later_ms.into_iter().chain(cursor.skipped_ms));
         }
         Ok((payloads, next_ms.into_iter().min()))
     }
@@ -109,14 +110,17 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// any of the hashes, so the cursor stays at the first.
     async fn hashes_with_expired_fields(
         &self,
-        home: Namespace,
+        namespace: Namespace,
         cursor: &mut SweepCursor,
         now_ms: u64,
         skip_held: bool,
     ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
-        let (prefix, end) = field_deadline_index_bounds(home);
+        let (prefix, end) = field_deadline_index_bounds(namespace);
         let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
-        let start = cursor.fields.entry(home.database).or_insert_with(first);
+        let start = cursor
+            .fields
+            .entry(namespace.database)
+            .or_insert_with(first);
         let (mut index, mut found, mut next_ms) =
             (self.scan(Range::between(start, &end))?, Vec::new(), None);
         while found.len() < MAX_HASHES
@@ -127,7 +131,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 return Ok((found, next_ms.or(Some(deadline_ms))));
             }
             if skip_held && self.key_holds().owner_of(key).is_some() {
-                cursor.held_ms = Some(deadline_ms.min(cursor.held_ms.unwrap_or(u64::MAX)));
+                cursor.skipped_ms = Some(deadline_ms.min(cursor.skipped_ms.unwrap_or(u64::MAX)));
                 continue;
             }
             if found.is_empty() {
@@ -142,13 +146,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Returns a batch of expired keys with their deadlines, and the next deadline after the batch.
     async fn expired_keys(
         &self,
-        home: Namespace,
+        namespace: Namespace,
         cursor: &mut SweepCursor,
         now_ms: u64,
     ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
-        let (prefix, end) = deadline_index_bounds(home);
+        let (prefix, end) = deadline_index_bounds(namespace);
         let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
-        let start = cursor.deadlines.entry(home.database).or_insert_with(first);
+        let start = cursor
+            .deadlines
+            .entry(namespace.database)
+            .or_insert_with(first);
         let mut found = Vec::new();
         let mut deadlines = self.scan(Range::between(start, &end))?;
         while let Some(index_key) = deadlines.next_live_key().await? {
@@ -179,7 +186,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             index_key.clone_into(start);
             let sweep = match self.stamp_of(first).await? {
                 Some(stamp) if self.key_holds().has_owner(stamp.owner) => continue,
-                // Until the stamp is removed, a late increment of the build could add chunks that this scan would miss.
+                // Remove the build's stamp (its progress record) first. Until then, a late increment of the build could add
+                // chunks that this scan would miss.
                 Some(_) => Sweep {
                     database: first.namespace.database,
                     collection: first.collection,
@@ -188,7 +196,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 },
                 None => self.chunks_from(first, budget).await?,
             };
-            // The collection's garbage marker and the census are written too.
+            // The collection's garbage marker and the range's metadata record are written too.
             budget = budget.saturating_sub(sweep.chunks.len() + 2);
             sweeps.push(sweep);
         }

@@ -32,9 +32,9 @@ const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
 /// A key to evict.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ring) struct Victim {
-    /// The key's timestamp in the deadline index; 0 if the key was chosen among all keys.
-    pub listed_ms: u64,
-    pub home: Namespace,
+    /// The key's deadline as recorded in the deadline index; 0 if the key was chosen among all keys.
+    pub indexed_ms: u64,
+    pub namespace: Namespace,
     pub key: Bytes,
 }
 
@@ -47,7 +47,7 @@ pub(in crate::ring) struct ClockHand {
     position: Vec<u8>,
     /// The highest score of a victim in this lap.
     cutoff: u64,
-    survivors: Reservoir,
+    unselected: Reservoir,
 }
 
 /// A uniform sample of the scores of the keys that were not selected in a lap.
@@ -83,7 +83,7 @@ impl ClockHand {
             rng: Random::new(seed),
             position: Vec::new(),
             cutoff: MIN_CUTOFF,
-            survivors: Reservoir::default(),
+            unselected: Reservoir::default(),
         }
     }
 
@@ -99,7 +99,7 @@ impl ClockHand {
         if !is_victim && self.uses_ranks {
             // Use new tie-break bits, as the next lap will: the keys that survived a tie all had high ones.
             let score = self.random_score(rank);
-            self.survivors.offer(score, &mut self.rng);
+            self.unselected.offer(score, &mut self.rng);
         }
         is_victim
     }
@@ -110,26 +110,26 @@ impl ClockHand {
 
     fn end_lap(&mut self) {
         self.position.clear();
-        let quantile = std::mem::take(&mut self.survivors).into_low_quantile();
+        let quantile = std::mem::take(&mut self.unselected).into_low_quantile();
         self.cutoff = quantile.map_or(MIN_CUTOFF, |score| score.max(MIN_CUTOFF));
     }
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Advances the hand through `homes` (in ascending order) until it has `count` victims, has scanned
+    /// Advances the hand through the namespaces (in ascending order) until it has `count` victims, has scanned
     /// `MAX_SCANNED_RECORDS`, or ends a lap.
     pub(in crate::ring) async fn sample_victims(
         &self,
-        homes: &[Namespace],
+        namespaces: &[Namespace],
         hand: &mut ClockHand,
         count: usize,
     ) -> Result<Vec<Victim>> {
         let (mut victims, mut scanned) = (Vec::new(), 0);
-        for &home in homes {
+        for &namespace in namespaces {
             let (start, end) = if hand.only_volatile {
-                deadline_index_bounds(home)
+                deadline_index_bounds(namespace)
             } else {
-                key_record_bounds(home)
+                key_record_bounds(namespace)
             };
             if hand.position[..] >= end[..] {
                 continue;
@@ -142,12 +142,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 }
                 scanned += 1;
                 let index_entry = split_deadline(record_key).filter(|_| hand.only_volatile);
-                let (listed_ms, key) = index_entry.unwrap_or((0, &record_key[KEYS_PREFIX_BYTES..]));
-                let rank = || self.ranges().eviction_rank(&internal_key(home, key));
+                let (indexed_ms, key) =
+                    index_entry.unwrap_or((0, &record_key[KEYS_PREFIX_BYTES..]));
+                let rank = || self.ranges().eviction_rank(&internal_key(namespace, key));
                 if is_alive && hand.selects(rank) {
                     victims.push(Victim {
-                        listed_ms,
-                        home,
+                        indexed_ms,
+                        namespace,
                         key: Bytes::copy_from_slice(key),
                     });
                 }
@@ -158,36 +159,36 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Returns up to `count` keys with the earliest deadlines from `from_ms` on, in deadline order.
-    pub(in crate::ring) async fn soonest_victims(
+    pub(in crate::ring) async fn victims_by_deadline(
         &self,
-        homes: &[Namespace],
+        namespaces: &[Namespace],
         from_ms: u64,
         count: usize,
     ) -> Result<Vec<Victim>> {
-        // At least one home's index has not been scanned beyond `horizon_ms`.
+        // At least one namespace's deadline index has not been scanned beyond `horizon_ms`.
         let (mut victims, mut horizon_ms) = (Vec::new(), u64::MAX);
-        let per_home = (2 * count / homes.len().max(1) + 8).min(count);
-        for &home in homes {
-            let (prefix, end) = deadline_index_bounds(home);
+        let per_home = (2 * count / namespaces.len().max(1) + 8).min(count);
+        for &namespace in namespaces {
+            let (prefix, end) = deadline_index_bounds(namespace);
             let start = [&prefix[..], &from_ms.to_be_bytes()].concat();
             let mut index = self.scan(Range::between(&start, &end))?;
             let full_len = victims.len() + per_home;
             while let Some((record_key, _)) = index.next().await?
-                && let Some((listed_ms, key)) = split_deadline(record_key)
-                && listed_ms <= horizon_ms
+                && let Some((indexed_ms, key)) = split_deadline(record_key)
+                && indexed_ms <= horizon_ms
             {
                 victims.push(Victim {
-                    listed_ms,
-                    home,
+                    indexed_ms,
+                    namespace,
                     key: Bytes::copy_from_slice(key),
                 });
                 if victims.len() == full_len {
-                    horizon_ms = listed_ms;
+                    horizon_ms = indexed_ms;
                     break;
                 }
             }
         }
-        victims.retain(|victim| victim.listed_ms <= horizon_ms);
+        victims.retain(|victim| victim.indexed_ms <= horizon_ms);
         sort_cold(&mut victims, Ord::cmp);
         victims.truncate(count);
         Ok(victims)

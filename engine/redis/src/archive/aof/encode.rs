@@ -64,7 +64,7 @@ pub fn command(out: &mut Vec<u8>, args: &[impl AsRef<[u8]>]) {
     }
 }
 
-/// The annotation that starts a run of commands, without its line ending.
+/// The annotation that starts a block of commands, without its line ending.
 pub(super) const BEGIN: &[u8] = b"#BEGIN";
 
 /// The annotation that marks a file as written in standalone mode. It precedes the file's first command.

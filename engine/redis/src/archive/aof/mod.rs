@@ -39,4 +39,4 @@ pub use manifest::{File, Kind, Manifest};
 pub use missing::{MissingChanges, parse_gap_ranges};
 pub use positions::Positions;
 pub use reader::{Command, EndState, Item, Reader, TornTailKind};
-pub use scan::{Gap, Scan, Scanner};
+pub use scan::{Gap, ScanSummary, Scanner};

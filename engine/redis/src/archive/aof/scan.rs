@@ -24,13 +24,13 @@ pub struct Gap {
 
 /// The summary of a scanned AOF file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Scan {
+pub struct ScanSummary {
     /// Length of the prefix that contains only complete commands, transactions and annotations.
     pub valid_len: u64,
     /// The kind of torn tail, if bytes follow the valid prefix.
     pub torn_tail: Option<TornTailKind>,
     /// The number of commands, including `MULTI` and `EXEC`.
-    pub commands: u64,
+    pub command_count: u64,
     /// The earliest and latest timestamps in the file, in Unix seconds.
     pub time_span: Option<(u64, u64)>,
     /// The file's gap annotations, in order.
@@ -47,14 +47,14 @@ pub struct Scan {
     pub swaps: Vec<(u64, [u64; 2])>,
 }
 
-impl Scan {
+impl ScanSummary {
     /// Returns the offset at which loading stops: the cutoff or the valid length, whichever is less.
     pub fn end(&self) -> u64 {
         self.cutoff.unwrap_or(u64::MAX).min(self.valid_len)
     }
 }
 
-/// Verifies an AOF file's checksums and builds its [`Scan`].
+/// Verifies an AOF file's checksums and builds its [`ScanSummary`].
 #[derive(Debug)]
 pub struct Scanner<R> {
     reader: Reader<R>,
@@ -64,9 +64,9 @@ pub struct Scanner<R> {
     checksum_start: u64,
     /// The start offset of the first write whose checksum did not match.
     mismatch_offset: Option<u64>,
-    /// The offset of a `#BEGIN` that no annotation has followed yet, and the value of [`Scan::flushall_end`] at that point.
-    open_run: Option<(u64, Option<u64>)>,
-    scan: Scan,
+    /// The offset of a `#BEGIN` that no annotation has followed yet, and the value of [`ScanSummary::flushall_end`] at that point.
+    open_block: Option<(u64, Option<u64>)>,
+    scan: ScanSummary,
 }
 
 impl<R: storage::Reader> Scanner<R> {
@@ -75,10 +75,10 @@ impl<R: storage::Reader> Scanner<R> {
         Self {
             checksum_start: reader.offset(),
             mismatch_offset: None,
-            open_run: None,
+            open_block: None,
             reader,
             until: None,
-            scan: Scan::default(),
+            scan: ScanSummary::default(),
         }
     }
 
@@ -100,7 +100,7 @@ impl<R: storage::Reader> Scanner<R> {
         Ok(match self.reader.next().await? {
             None => None,
             Some(Item::Command(command)) => {
-                self.scan.commands += 1;
+                self.scan.command_count += 1;
                 if self.scan.cutoff.is_none() && command.is("flushall") {
                     self.scan.flushall_end = Some(self.reader.offset());
                 }
@@ -110,7 +110,8 @@ impl<R: storage::Reader> Scanner<R> {
                 Some(Some(command))
             }
             Some(Item::Annotation { offset, text, kind }) => {
-                self.open_run = (text == encode::BEGIN).then_some((offset, self.scan.flushall_end));
+                self.open_block =
+                    (text == encode::BEGIN).then_some((offset, self.scan.flushall_end));
                 match kind {
                     AnnotationKind::Timestamp(seconds) => self.on_timestamp(seconds, valid_len),
                     AnnotationKind::Gap(seconds) => {
@@ -176,12 +177,12 @@ impl<R: storage::Reader> Scanner<R> {
     }
 
     /// Finishes the scan and returns its summary.
-    pub fn finish(mut self) -> Scan {
+    pub fn finish(mut self) -> ScanSummary {
         let end = self.reader.end_state();
         self.scan.valid_len = end.valid_len;
         self.scan.torn_tail = end.torn_tail;
-        if let Some((offset, flushall_end)) = self.open_run {
-            // An unterminated run of commands may end in the middle of a transaction.
+        if let Some((offset, flushall_end)) = self.open_block {
+            // A `#BEGIN` block that no annotation closes may end in the middle of a transaction.
             self.scan.valid_len = end.valid_len.min(offset);
             self.scan.torn_tail = end.torn_tail.or(Some(TornTailKind::Checksum));
             self.scan.flushall_end = flushall_end;
@@ -197,7 +198,7 @@ impl<R: storage::Reader> Scanner<R> {
     ///
     /// # Errors
     /// As [`Reader::next`].
-    pub async fn run(mut self, mut progress: impl FnMut(u64)) -> Result<Scan> {
+    pub async fn run(mut self, mut progress: impl FnMut(u64)) -> Result<ScanSummary> {
         let mut reported = 0;
         while self.step().await?.is_some() {
             if self.offset() - reported >= PROGRESS_BYTES {

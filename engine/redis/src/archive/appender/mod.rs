@@ -14,7 +14,7 @@ use super::aof::{File, Kind, Manifest, MissingChanges, Positions, checksum, enco
 use super::feed::FeedBatch;
 use super::retain::files_to_remove;
 use super::timed::TimedFile;
-use super::{TimedStorage, draft_of};
+use super::{TimedStorage, temp_file_for};
 use crate::Mode;
 pub(crate) use open::AofState;
 use repair::UnfinalisedFile;
@@ -333,7 +333,7 @@ impl<S: Storage> Appender<S> {
     async fn commit_manifest(&mut self, next: Manifest) -> Result<()> {
         let object = names::manifest();
         let name = format!("{}/{}", names::DIRECTORY, names::manifest_name(names::STEM));
-        let draft = draft_of(&name);
+        let draft = temp_file_for(&name);
         let mut writer = self.storage.create(draft.clone()).await?;
         let bytes = writer.append(&next.encode())?;
         writer.settle(bytes, Durability::Synced).await?;

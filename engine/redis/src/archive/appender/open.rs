@@ -5,7 +5,7 @@ use crate::archive::aof::{
     AnnotationKind, File, Item, Manifest, MissingChanges, Positions, Reader, checksum, names,
     parse_gap_ranges,
 };
-use crate::archive::{DRAFT_SUFFIX, TimedStorage};
+use crate::archive::{TEMP_SUFFIX, TimedStorage};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Reader as _;
 use trilith_store::{Error, ErrorKind, Object, Result, Storage, crc32};
@@ -130,7 +130,7 @@ impl<S: Storage> Appender<S> {
         Ok(())
     }
 
-    /// Removes the drafts and unlisted files that a crash left behind.
+    /// Removes the temporary files and the files missing from the manifest that a crash left behind.
     async fn remove_orphans(&self, files: &SortedMap<&str, u64>, last: (u64, u64)) -> Result<()> {
         let listed = SortedSet::from_iter(self.manifest.files().map(|file| file.name.as_str()));
         let has_quarantined_manifest = files.contains_key(CORRUPT_MANIFEST_NAME);
@@ -140,7 +140,7 @@ impl<S: Storage> Appender<S> {
                 // Files with lower sequence numbers may belong to a quarantined manifest.
                 !listed.contains(name) && (seq > last || !has_quarantined_manifest)
             }
-            None => name.ends_with(DRAFT_SUFFIX),
+            None => name.ends_with(TEMP_SUFFIX),
         };
         let orphans = files.keys().filter(|name| is_orphan(name));
         let orphans: Vec<Object> = orphans.map(|name| names::in_directory(name)).collect();

@@ -19,7 +19,7 @@ impl<S: Storage> Appender<S> {
         let Some(current) = self.current.take() else {
             return;
         };
-        // An unlisted file's commands are lost with it, so a preceding gap in some ranges becomes a gap in all ranges.
+        // Removing an unlisted file loses its commands, so a preceding gap in some ranges becomes a gap in all ranges.
         if let Some(gap) = &self.gap_before_base
             && gap.ranges.is_some()
             && let Some(last) = self.manifest.incrementals.last()

@@ -13,7 +13,7 @@ pub(crate) struct FeedBatch {
     /// For each changed range, the log index up to which the AOF is complete once this batch is written.
     pub positions: Vec<(u32, u64)>,
     /// The number of feed entries that are completely in the AOF once this batch is written.
-    pub entries: u64,
+    pub entry_count: u64,
     /// A lower bound on the Unix second of the batch's oldest change.
     pub from_s: Option<u64>,
     /// Unix second of the batch's latest entry.
@@ -22,7 +22,7 @@ pub(crate) struct FeedBatch {
     pub gap: Option<MissingChanges>,
     /// Whether the next batch goes to a new file, because a base is being written that covers everything up to here.
     pub ends_file: bool,
-    /// Whether the bytes end inside a unit, in which case neither positions nor a checksum may follow them.
+    /// Whether the bytes end inside an atomic group, in which case neither positions nor a checksum may follow them.
     pub is_partial: bool,
 }
 

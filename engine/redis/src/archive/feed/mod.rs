@@ -7,14 +7,14 @@
 //! The feed tracks the log index up to which each range has been added, and skips entries at or below it. After a restart,
 //! log replay repeats some entries that the AOF already contains.
 //!
-//! A range that is cleared in one operation is *held*: its removed keys are enumerated later, and until then nothing else
-//! is added for the range. After a crash those DELs may be added again; no other command ever is.
+//! A range that is cleared in one operation has a *pending clear*: its removed keys are enumerated later, and until then
+//! nothing else is added for the range. After a crash those DELs may be added again; no other command ever is.
 //!
-//! Commands that take effect atomically but are added in several calls form a [`unit`](mod@unit).
+//! Commands that take effect atomically but are added in several calls form an [atomic group](mod@group).
 
 mod batch;
+mod group;
 mod state;
-mod unit;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -25,7 +25,7 @@ use trilith_store::ranges::AppliedEntry;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 pub(crate) use batch::FeedBatch;
-use unit::{Unit, WaitingFor};
+use group::{AtomicGroup, WaitingFor};
 
 /// Buffers applied effects, encoded as commands, until the AOF writer takes them.
 #[derive(Default)]
@@ -34,10 +34,10 @@ pub(crate) struct Feed {
     is_enabled: AtomicBool,
     /// Bytes that are ready for the writer to take.
     pending_bytes: AtomicUsize,
-    /// The number of held ranges.
-    held_count: AtomicUsize,
+    /// The number of ranges with a pending clear.
+    clear_count: AtomicUsize,
     /// The number of keys set or removed since the store was opened.
-    changes: AtomicU64,
+    change_count: AtomicU64,
     /// Whether the entries of an atomic batch are being added.
     is_in_batch: AtomicBool,
 }
@@ -49,20 +49,20 @@ struct State {
     positions: Vec<RangePosition>,
     /// Ranges whose position has changed since the last batch.
     dirty_ranges: Vec<u32>,
-    entries: u64,
+    entry_count: u64,
     /// The latest entry timestamp.
     time_ms: u64,
     /// The Unix second in the most recent `#TS:` annotation.
     last_timestamp_s: u64,
     gap: Option<MissingChanges>,
-    held: SortedMap<u32, HeldRange>,
+    clears: SortedMap<u32, ClearState>,
     /// The final batch of the current file, sealed by [`Feed::rotate`].
     sealed: Option<FeedBatch>,
-    unit: Option<Unit>,
-    /// Ranges whose position has changed within the open unit.
+    group: Option<AtomicGroup>,
+    /// Ranges whose position has changed within the open atomic group.
     staged_ranges: Vec<u32>,
     /// Whether commands were added since the last annotation.
-    is_in_run: bool,
+    is_in_block: bool,
     /// Unix second of the oldest change that has not been moved to a batch.
     pending_from_s: Option<u64>,
     /// Unix second of the oldest change in the batch being written, or in the data dropped when the feed stopped.
@@ -73,13 +73,13 @@ struct State {
 #[derive(Clone, Copy, Default)]
 struct RangePosition {
     index: u64,
-    /// The index excluding the entries of the open unit. This is the position written to the AOF.
+    /// The index excluding the entries of the open atomic group. This is the position written to the AOF.
     complete_index: u64,
     is_dirty: bool,
 }
 
 /// A cleared range whose removed keys are still being enumerated.
-struct HeldRange {
+struct ClearState {
     /// The feed's entry count before the clearing entry.
     entries_before: u64,
     /// The log index of the clearing entry.
@@ -102,24 +102,24 @@ impl Feed {
     }
 
     #[inline]
-    pub fn has_held_ranges(&self) -> bool {
-        self.held_count.load(Relaxed) > 0
+    pub fn has_pending_clears(&self) -> bool {
+        self.clear_count.load(Relaxed) > 0
     }
 
-    pub fn changes(&self) -> u64 {
-        self.changes.load(Relaxed)
+    pub fn change_count(&self) -> u64 {
+        self.change_count.load(Relaxed)
     }
 
     /// Counts changes that do not pass through [`Self::add`].
     pub fn count_changes(&self, changes: u64) {
-        self.changes.fetch_add(changes, Relaxed);
+        self.change_count.fetch_add(changes, Relaxed);
     }
 
     /// Resets and enables the feed, starting from the given range positions.
     pub fn start(&self, positions: impl IntoIterator<Item = (u32, u64)>, time_ms: u64) {
         let mut state = self.state.lock();
         *state = State {
-            entries: state.entries,
+            entry_count: state.entry_count,
             time_ms: time_ms.max(state.time_ms),
             last_timestamp_s: time_ms / 1000,
             ..State::default()
@@ -135,13 +135,13 @@ impl Feed {
     /// Disables the feed and drops its buffered data. Returns the Unix second from which changes are missing in the AOF.
     pub fn stop(&self) -> u64 {
         let mut state = self.state.lock();
-        let (entries, time_ms) = (state.entries, state.time_ms);
+        let (entry_count, time_ms) = (state.entry_count, state.time_ms);
         let gap_s = (state.unwritten_from_s)
             .or(state.sealed.as_ref().and_then(|sealed| sealed.from_s))
             .or(state.pending_from_s)
             .unwrap_or(time_ms / 1000);
         *state = State {
-            entries,
+            entry_count,
             time_ms,
             unwritten_from_s: Some(gap_s),
             ..State::default()
@@ -151,13 +151,13 @@ impl Feed {
         gap_s
     }
 
-    /// Returns the number of entries added, including those of held ranges. Entries of an unfinished atomic batch are
-    /// excluded, because a task that waited for them to be written could block the rest of the batch.
-    pub fn entries(&self) -> u64 {
+    /// Returns the number of entries added, including those behind a pending clear. Entries of an unfinished atomic batch
+    /// are excluded, because a task that waited for them to be written could block the rest of the batch.
+    pub fn entry_count(&self) -> u64 {
         let state = self.state.lock();
-        match &state.unit {
+        match &state.group {
             Some(unit) if unit.waiting_for == WaitingFor::Batch => unit.entries_before,
-            _ => state.entries,
+            _ => state.entry_count,
         }
     }
 
@@ -189,28 +189,28 @@ impl Feed {
             }
             changes += entry.keys;
         }
-        self.changes.fetch_add(changes, Relaxed);
+        self.change_count.fetch_add(changes, Relaxed);
         self.update_counters(&state)
     }
 
-    /// Holds a range whose entry `index` clears it and then runs the commands in `journal`. [`Self::add_deletes`] supplies
-    /// the removed keys later. Returns `false` if the feed is disabled or already has the entry.
-    pub fn hold(&self, range: u32, index: u64, time_ms: u64, journal: &[u8]) -> bool {
+    /// Begins a pending clear: entry `index` clears the range and then runs the commands in `journal`. The removed keys
+    /// follow through [`Self::add_deletes`]. Returns `false` if the feed is disabled or already has the entry.
+    pub fn begin_clear(&self, range: u32, index: u64, time_ms: u64, journal: &[u8]) -> bool {
         let mut state = self.state.lock();
         if !self.is_enabled() || state.position_mut(range).index >= index {
             return false;
         }
         state.time_ms = state.time_ms.max(time_ms);
         state.track_pending_time();
-        let entries_before = state.entries;
-        state.entries += 1;
-        let held = HeldRange {
+        let entries_before = state.entry_count;
+        state.entry_count += 1;
+        let held = ClearState {
             entries_before,
             clear_index: index,
             journal: journal.to_vec(),
             index,
         };
-        state.held.insert(range, held);
+        state.clears.insert(range, held);
         self.update_counters(&state);
         true
     }
@@ -220,54 +220,53 @@ impl Feed {
         self.is_enabled() && self.state.lock().position_mut(range).index < index
     }
 
-    /// Whether a range is held until its cleared keys have been added.
-    pub fn is_held(&self, range: u32) -> bool {
-        self.has_held_ranges() && self.state.lock().held.contains_key(&range)
+    /// Whether a range has a pending clear, whose removed keys have not all been added.
+    pub fn is_clearing(&self, range: u32) -> bool {
+        self.has_pending_clears() && self.state.lock().clears.contains_key(&range)
     }
 
-    /// Whether a range's commands must wait, because the range is held or the open unit is waiting only for cleared keys.
-    pub fn blocks(&self, range: u32) -> bool {
-        if !self.has_held_ranges() {
+    /// Whether a range's commands must wait for its pending clear, or for an open atomic group that lacks only cleared keys.
+    pub fn is_blocked(&self, range: u32) -> bool {
+        if !self.has_pending_clears() {
             return false;
         }
         let state = self.state.lock();
-        let awaits_keys = |unit: &Unit| unit.waiting_for != WaitingFor::Batch;
-        state.held.contains_key(&range) || state.unit.as_ref().is_some_and(awaits_keys)
+        let awaits_keys = |unit: &AtomicGroup| unit.waiting_for != WaitingFor::Batch;
+        state.clears.contains_key(&range) || state.group.as_ref().is_some_and(awaits_keys)
     }
 
-    /// Adds `DEL` commands for `keys` keys that entry `index` removed. Returns `false` if the range is no longer held for
-    /// that entry.
+    /// Adds `DEL` commands for `keys` keys that entry `index` removed. Returns `false` if that clear is no longer pending.
     pub fn add_deletes(&self, range: u32, index: u64, commands: &[u8], keys: u64) -> bool {
         let mut state = self.state.lock();
-        if !state.is_held_for(range, index) {
+        if !state.is_clearing_at(range, index) {
             return false;
         }
-        state.open_unit(WaitingFor::Clear(range));
+        state.open_group(WaitingFor::Clear(range));
         state.push(commands);
-        self.changes.fetch_add(keys, Relaxed);
+        self.change_count.fetch_add(keys, Relaxed);
         self.update_counters(&state);
         true
     }
 
-    /// Releases a held range, once all keys that entry `index` removed have been added.
-    pub fn release(&self, range: u32, index: u64) {
+    /// Ends a range's pending clear, once all keys that entry `index` removed have been added.
+    pub fn end_clear(&self, range: u32, index: u64) {
         let mut state = self.state.lock();
-        if state.is_held_for(range, index)
-            && let Some(held) = state.held.remove(&range)
+        if state.is_clearing_at(range, index)
+            && let Some(held) = state.clears.remove(&range)
         {
             state.push(&held.journal);
             state.set_position(range, held.index);
-            state.close_unit_if_complete();
+            state.close_group_if_complete();
         }
         self.update_counters(&state);
     }
 
-    /// Adds idempotent commands that belong to no entry. They replace any such commands still deferred by the open unit.
+    /// Adds idempotent commands that belong to no entry. They replace any that the open atomic group still defers.
     pub fn add_idempotent(&self, time_ms: u64, commands: Vec<u8>) {
         let mut state = self.state.lock();
         if self.is_enabled() {
             state.time_ms = state.time_ms.max(time_ms);
-            match &mut state.unit {
+            match &mut state.group {
                 Some(unit) => unit.deferred_commands = commands,
                 None => state.push(&commands),
             }
@@ -278,7 +277,7 @@ impl Feed {
     /// Writes the positions of the changed ranges, so that a reader can resume from a snapshot taken now.
     pub fn mark_positions(&self) {
         let mut state = self.state.lock();
-        if !state.dirty_ranges.is_empty() && state.unit.is_none() {
+        if !state.dirty_ranges.is_empty() && state.group.is_none() {
             state.write_positions();
             // A timestamp ends this group of positions, because the next group may follow with no command in between.
             let time_s = state.last_timestamp_s;
@@ -287,7 +286,7 @@ impl Feed {
         self.update_counters(&state);
     }
 
-    /// Adds a `FLUSHALL` and releases all held ranges. Called when the store has become empty.
+    /// Adds a `FLUSHALL` and ends all pending clears. Called when the store has become empty.
     pub fn add_flush_all(&self) {
         let mut state = self.state.lock();
         if !self.is_enabled() {
@@ -295,11 +294,11 @@ impl Feed {
         }
         state.begin_commands();
         encode::flush_all(&mut state.bytes);
-        for (range, held) in std::mem::take(&mut state.held) {
+        for (range, held) in std::mem::take(&mut state.clears) {
             state.set_position(range, held.index);
         }
-        state.close_unit_if_complete();
-        self.changes.fetch_add(1, Relaxed);
+        state.close_group_if_complete();
+        self.change_count.fetch_add(1, Relaxed);
         self.update_counters(&state);
     }
 
@@ -314,23 +313,23 @@ impl Feed {
         if self.is_enabled() {
             state.pending_from_s = Some(since_s.min(state.pending_from_s.unwrap_or(since_s)));
             let missing = MissingChanges { since_s, ranges };
-            match &mut state.unit {
+            match &mut state.group {
                 Some(unit) => unit.gap = MissingChanges::merge(unit.gap.take(), Some(missing)),
                 None => state.add_gap(missing),
             }
-            state.entries += 1;
+            state.entry_count += 1;
         }
         self.update_counters(&state);
-        state.entries
+        state.entry_count
     }
 
-    /// Sets the position of a range whose contents were replaced without a log entry, and drops any hold on it.
+    /// Sets the position of a range whose contents were replaced without a log entry, and drops any pending clear of it.
     pub fn reset_range(&self, range: u32, index: u64) {
         let mut state = self.state.lock();
         if self.is_enabled() {
-            state.held.remove(&range);
+            state.clears.remove(&range);
             state.set_position(range, index);
-            state.close_unit_if_complete();
+            state.close_group_if_complete();
         }
         self.update_counters(&state);
     }
@@ -351,8 +350,8 @@ impl Feed {
         state.sealed = Some(batch);
     }
 
-    /// Moves the buffered data, up to the open unit, into `batch`. Returns `false` if there is none. The caller must have
-    /// written the previous batch.
+    /// Moves the buffered data, up to the open atomic group, into `batch`. Returns `false` if there is none. The caller
+    /// must have written the previous batch.
     pub fn take(&self, batch: &mut FeedBatch) -> bool {
         batch.clear();
         let mut state = self.state.lock();
@@ -372,7 +371,7 @@ impl Feed {
     fn update_counters(&self, state: &State) -> usize {
         let pending_bytes = state.ready_bytes();
         self.pending_bytes.store(pending_bytes, Relaxed);
-        self.held_count.store(state.held.len(), Relaxed);
+        self.clear_count.store(state.clears.len(), Relaxed);
         pending_bytes
     }
 }

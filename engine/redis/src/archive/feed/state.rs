@@ -12,25 +12,25 @@ impl State {
         &mut self.positions[index]
     }
 
-    /// Counts an entry and returns `true`, unless it was already added or its range is held.
+    /// Counts an entry and returns `true`, unless it was already added or its range has a pending clear.
     pub(super) fn admit_entry(&mut self, range: u32, index: u64, time_ms: u64) -> bool {
-        if !self.held.is_empty()
-            && let Some(held) = self.held.get_mut(&range)
+        if !self.clears.is_empty()
+            && let Some(held) = self.clears.get_mut(&range)
         {
-            // Entries with effects wait until the range is released.
+            // Entries with effects wait until the pending clear ends.
             held.index = held.index.max(index);
             return false;
         }
         if self.position_mut(range).index >= index {
             return false;
         }
-        self.entries += 1;
+        self.entry_count += 1;
         self.time_ms = self.time_ms.max(time_ms);
         true
     }
 
-    pub(super) fn is_held_for(&self, range: u32, index: u64) -> bool {
-        matches!(self.held.get(&range), Some(held) if held.clear_index == index)
+    pub(super) fn is_clearing_at(&self, range: u32, index: u64) -> bool {
+        matches!(self.clears.get(&range), Some(held) if held.clear_index == index)
     }
 
     #[inline]
@@ -44,10 +44,10 @@ impl State {
     /// Adds the annotations that are due before the next command.
     #[inline]
     pub(super) fn begin_commands(&mut self) {
-        if self.unit.is_none() {
+        if self.group.is_none() {
             self.write_timestamp_if_due();
         }
-        if !std::mem::replace(&mut self.is_in_run, true) {
+        if !std::mem::replace(&mut self.is_in_block, true) {
             encode::begin(&mut self.bytes);
         }
     }
@@ -60,7 +60,7 @@ impl State {
 
     pub(super) fn set_position(&mut self, range: u32, index: u64) {
         self.position_mut(range).index = index;
-        match self.unit {
+        match self.group {
             Some(_) => self.staged_ranges.push(range),
             None => self.mark_dirty(range),
         }
@@ -81,7 +81,7 @@ impl State {
         let dirty = self.dirty_ranges.iter();
         let dirty = dirty.map(|&range| (range, positions[range as usize].complete_index));
         Positions::encode(&mut self.bytes, dirty);
-        self.is_in_run = false;
+        self.is_in_block = false;
     }
 
     /// Records the current second as the time of the oldest pending change, unless an older change is pending.
@@ -102,16 +102,16 @@ impl State {
 
     /// Moves the pending data to the end of `batch`. Returns `false` if there is none.
     pub(super) fn drain_into(&mut self, batch: &mut FeedBatch) -> bool {
-        let entry_limits = self.held.values().map(|held| held.entries_before);
-        let entry_limits = entry_limits.chain(self.unit.as_ref().map(|unit| unit.entries_before));
-        batch.entries = entry_limits.min().unwrap_or(self.entries);
+        let entry_limits = self.clears.values().map(|held| held.entries_before);
+        let entry_limits = entry_limits.chain(self.group.as_ref().map(|unit| unit.entries_before));
+        batch.entry_count = entry_limits.min().unwrap_or(self.entry_count);
         batch.time_s = self.last_timestamp_s;
         let complete_bytes = self.complete_bytes();
         if complete_bytes == 0 && self.dirty_ranges.is_empty() {
             return self.spill(batch);
         }
         batch.from_s = batch.from_s.or(self.pending_from_s);
-        if self.unit.is_none() && self.held.is_empty() {
+        if self.group.is_none() && self.clears.is_empty() {
             self.pending_from_s = None;
         }
         let end = batch.bytes.len() + complete_bytes;
@@ -120,13 +120,13 @@ impl State {
         } else {
             batch.bytes.append(&mut self.bytes);
         }
-        match &mut self.unit {
+        match &mut self.group {
             Some(unit) => {
                 self.bytes.extend_from_slice(&batch.bytes[end..]);
                 batch.bytes.truncate(end);
                 unit.start = 0;
             }
-            None => self.is_in_run = false,
+            None => self.is_in_block = false,
         }
         for range in self.dirty_ranges.drain(..) {
             let position = &mut self.positions[range as usize];

@@ -19,7 +19,11 @@ fn take_batch(feed: &Feed) -> (String, Vec<(u32, u64)>, u64) {
     feed.take(&mut batch);
     let text = String::from_utf8(batch.bytes).unwrap();
     let text = text.replace("#BEGIN\r\n", "");
-    (text.replace("\r\n", " "), batch.positions, batch.entries)
+    (
+        text.replace("\r\n", " "),
+        batch.positions,
+        batch.entry_count,
+    )
 }
 
 /// Returns the annotations of the next batch that start with `prefix`.
@@ -70,30 +74,30 @@ fn an_entry_without_effects_only_advances_the_position() {
 }
 
 #[test]
-fn a_held_range_advances_only_when_released() {
+fn a_cleared_range_advances_only_when_its_clear_ends() {
     let feed = started_feed();
-    assert!(!feed.hold(1, 5, 1_000, &[]), "already in the AOF");
+    assert!(!feed.begin_clear(1, 5, 1_000, &[]), "already in the AOF");
     feed.add_one(2, 1, 1_000, &set("before"), 1);
-    assert!(feed.hold(1, 6, 1_000, &set("k")));
+    assert!(feed.begin_clear(1, 6, 1_000, &set("k")));
     feed.add_one(2, 2, 1_000, &set("after"), 1);
     feed.add_one(1, 7, 1_000, &[], 0);
     let (_, positions, entries) = take_batch(&feed);
     assert_eq!((positions, entries), (vec![(2, 2)], 1));
     assert!(!feed.add_deletes(1, 5, b"of an earlier clear", 1));
-    feed.release(1, 5);
+    feed.end_clear(1, 5);
     assert!(feed.add_deletes(1, 6, b"*2 $3 DEL $1 k ", 1));
-    feed.release(1, 6);
-    assert!(!feed.has_held_ranges() && !feed.add_deletes(1, 6, &[], 0));
+    feed.end_clear(1, 6);
+    assert!(!feed.has_pending_clears() && !feed.add_deletes(1, 6, &[], 0));
     let (text, positions, entries) = take_batch(&feed);
     assert_eq!(text, "*2 $3 DEL $1 k *3 $3 SET $1 k $1 v ");
     assert_eq!((positions, entries), (vec![(1, 7)], 3));
 }
 
 #[test]
-fn flushall_releases_all_held_ranges() {
+fn flushall_ends_all_pending_clears() {
     let feed = started_feed();
-    feed.hold(1, 6, 1_000, &[]);
-    feed.hold(2, 1, 1_000, &[]);
+    feed.begin_clear(1, 6, 1_000, &[]);
+    feed.begin_clear(2, 1, 1_000, &[]);
     feed.add_flush_all();
     let (text, mut positions, entries) = take_batch(&feed);
     positions.sort();
@@ -127,7 +131,7 @@ fn a_disabled_feed_buffers_nothing() {
     feed.stop();
     feed.add_one(1, 7, 1_000, &set("k"), 1);
     assert_eq!(take_batch(&feed).0, "");
-    assert_eq!((feed.entries(), feed.pending_bytes()), (1, 0));
+    assert_eq!((feed.entry_count(), feed.pending_bytes()), (1, 0));
 }
 
 #[test]
@@ -144,7 +148,7 @@ fn an_atomic_batch_is_taken_only_when_it_is_complete() {
     feed.add_idempotent(2_000, set("absolute"));
     feed.add_one(2, 1, 2_000, &set("b"), 1);
     assert_eq!(take_batch(&feed), (String::new(), vec![], 1));
-    assert_eq!((feed.entries(), feed.pending_bytes()), (1, 0));
+    assert_eq!((feed.entry_count(), feed.pending_bytes()), (1, 0));
     feed.end_batch();
     let (text, positions, entries) = take_batch(&feed);
     let batch = "*3 $3 SET $1 a $1 v *3 $3 SET $1 b $1 v #AT:1=7,2=1 #TS:2 ";
@@ -154,13 +158,13 @@ fn an_atomic_batch_is_taken_only_when_it_is_complete() {
 }
 
 #[test]
-fn a_large_unit_is_taken_in_parts_without_positions() {
+fn a_large_atomic_group_is_taken_in_parts_without_positions() {
     let feed = started_feed();
     feed.begin_batch(1_000);
     assert!(feed.add_one(1, 6, 1_000, &set(&"k".repeat(1 << 20)), 1) > 1 << 20);
     let mut batch = FeedBatch::default();
     assert!(feed.take(&mut batch) && batch.is_partial && batch.positions.is_empty());
-    assert_eq!((batch.entries, feed.pending_bytes()), (0, 0));
+    assert_eq!((batch.entry_count, feed.pending_bytes()), (0, 0));
     feed.add_one(2, 1, 1_000, &set("k"), 1);
     feed.end_batch();
     assert!(feed.take(&mut batch) && !batch.is_partial);
@@ -171,12 +175,12 @@ fn a_large_unit_is_taken_in_parts_without_positions() {
 #[test]
 fn the_deletes_of_a_cleared_range_are_taken_with_the_rest_of_its_entry() {
     let feed = started_feed();
-    feed.hold(1, 6, 1_000, &set("k"));
-    assert!(feed.blocks(1) && !feed.blocks(2));
+    feed.begin_clear(1, 6, 1_000, &set("k"));
+    assert!(feed.is_blocked(1) && !feed.is_blocked(2));
     feed.add_deletes(1, 6, b"*2 $3 DEL $1 k ", 1);
-    assert!(feed.blocks(2));
+    assert!(feed.is_blocked(2));
     assert_eq!(take_batch(&feed), (String::new(), vec![], 0));
-    feed.release(1, 6);
+    feed.end_clear(1, 6);
     assert_eq!(take_batch(&feed).0, "*2 $3 DEL $1 k *3 $3 SET $1 k $1 v ");
 }
 

@@ -102,7 +102,7 @@ fn table_is_reset_before_positions_overflow() {
 }
 
 /// Generates compressible strings: repeated pieces over a small alphabet.
-fn repetitive() -> impl Strategy<Value = Vec<u8>> {
+fn repetitive_input() -> impl Strategy<Value = Vec<u8>> {
     let piece = (prop::collection::vec(0u8..4, 1..40), 1usize..60);
     let repeated = piece.prop_map(|(piece, times)| piece.repeat(times));
     prop::collection::vec(repeated, 0..40).prop_map(|pieces| pieces.concat())
@@ -112,7 +112,7 @@ proptest! {
     #[test]
     fn compression_round_trips(
         inputs in prop::collection::vec(
-            prop_oneof![repetitive(), prop::collection::vec(any::<u8>(), 0..300)],
+            prop_oneof![repetitive_input(), prop::collection::vec(any::<u8>(), 0..300)],
             1..6,
         ),
     ) {

@@ -10,7 +10,7 @@ use super::piece::{
     ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, MAX_PIECE_ELEMENTS, PIECE_BYTES, Piece,
     PieceSize,
 };
-use super::scan::{ParseError, Scan};
+use super::scan::{ParseError, Scanner};
 use super::{ValueKind, stream};
 use crate::double;
 use trilith_store::sorted::SortedMap;
@@ -42,7 +42,7 @@ impl Decoder {
                 kind,
                 layout,
                 size,
-                units_left: None,
+                items_left: None,
                 packed: None,
                 strings: Vec::new(),
                 scores: Vec::new(),
@@ -57,7 +57,7 @@ impl Decoder {
 
     pub(super) fn is_done(&self) -> bool {
         match self {
-            Self::Elements(elements) => elements.units_left == Some(0),
+            Self::Elements(elements) => elements.items_left == Some(0),
             Self::Stream(stream) => stream.is_done(),
         }
     }
@@ -75,11 +75,11 @@ impl Decoder {
         }
     }
 
-    /// Reads the next unit, and returns a piece if one is complete. After [`ParseError::Incomplete`], call again with the
-    /// [uncommitted](Scan::commit) bytes and more input.
+    /// Decodes the next element or packed string, and returns a piece if one is complete. After [`ParseError::Incomplete`],
+    /// call again with the [uncommitted](Scanner::commit) bytes and more input.
     pub(super) fn step(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
         templates: &Templates,
     ) -> Result<Option<Piece>, ParseError> {
         match self {
@@ -89,15 +89,15 @@ impl Decoder {
     }
 }
 
-/// Decoder for a list, set, sorted set or hash: a header, then units, each a single element or a packed string of elements.
+/// Decoder for a list, set, sorted set or hash: a header, then items, each a single element or a packed string of elements.
 pub(super) struct ElementDecoder {
     kind: ValueKind,
     layout: Layout,
     size: PieceSize,
     /// `None` until the header has been read.
-    units_left: Option<u64>,
-    /// The current unit, if it is a packed string.
-    packed: Option<PackedUnit>,
+    items_left: Option<u64>,
+    /// The current item, if it is a packed string such as a listpack.
+    packed: Option<PackedString>,
     /// The strings of the next piece; fields and values alternate.
     strings: Vec<Bytes>,
     /// In a sorted set, the score of each string.
@@ -108,12 +108,12 @@ pub(super) struct ElementDecoder {
     has_deadlines: bool,
     /// The earliest element deadline, if the header stores it.
     earliest_ms: Option<u64>,
-    /// The deadlines of members in `strings`, or in the last piece until the next unit is read.
+    /// The deadlines of members in `strings`, or in the last piece until the next item is read.
     deadlines: Vec<ElementDeadline>,
 }
 
 /// A partly read packed string.
-struct PackedUnit {
+struct PackedString {
     elements: PackedReader,
     /// The strings read so far of an incomplete element, which still lacks its value, score or deadline.
     strings: Vec<Element>,
@@ -124,18 +124,18 @@ struct PackedUnit {
 impl ElementDecoder {
     fn step(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
         templates: &Templates,
     ) -> Result<Option<Piece>, ParseError> {
-        let Some(mut left) = self.units_left else {
-            self.units_left = Some(self.read_header(scan)?);
+        let Some(mut left) = self.items_left else {
+            self.items_left = Some(self.read_header(scan)?);
             return Ok(None);
         };
         if self.strings.is_empty() {
             self.deadlines.clear();
         }
         if self.packed.is_none() {
-            self.read_unit(scan, templates)?;
+            self.read_item(scan, templates)?;
         }
         if let Some(mut unit) = self.packed.take() {
             let has_ended = self.read_packed(&mut unit, scan, templates);
@@ -143,7 +143,7 @@ impl ElementDecoder {
             has_ended?;
         }
         left = left.saturating_sub(self.packed.is_none().into());
-        self.units_left = Some(left);
+        self.items_left = Some(left);
         let is_complete = left == 0 || self.is_full();
         Ok((is_complete && !self.strings.is_empty()).then(|| self.take_piece()))
     }
@@ -159,8 +159,8 @@ impl ElementDecoder {
         }
     }
 
-    /// Reads the collection's header, and returns the number of units.
-    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<u64, ParseError> {
+    /// Reads the collection's header, and returns the number of items (elements or packed strings).
+    fn read_header(&mut self, scan: &mut Scanner<'_>) -> Result<u64, ParseError> {
         if self.layout.begins_with_deadline() {
             self.earliest_ms = Some(u64::from_le_bytes(scan.array()?));
         }
@@ -173,9 +173,13 @@ impl ElementDecoder {
         }
     }
 
-    /// Reads one unit. Each arm parses all of its bytes before it changes any state, because the call is retried on
-    /// incomplete input.
-    fn read_unit(&mut self, scan: &mut Scan<'_>, templates: &Templates) -> Result<(), ParseError> {
+    /// Reads one element or packed string. Each arm parses all of its bytes before it changes any state, because the call
+    /// is retried on incomplete input.
+    fn read_item(
+        &mut self,
+        scan: &mut Scanner<'_>,
+        templates: &Templates,
+    ) -> Result<(), ParseError> {
         match self.layout {
             Layout::Strings(1) => self.add([scan.string()?]),
             Layout::Strings(2) => self.add([scan.string()?, scan.string()?]),
@@ -206,7 +210,7 @@ impl ElementDecoder {
                 self.open_packed(Packing::Listpack, scan)?
             }
             Layout::ByTemplate { template, fields } => {
-                let index = (fields - self.units_left.unwrap_or(0)) as usize;
+                let index = (fields - self.items_left.unwrap_or(0)) as usize;
                 let fields = templates.get(&template).ok_or(MISSING_TEMPLATE)?;
                 let field = fields.get(index).ok_or(MISSING_TEMPLATE)?;
                 self.add([field.clone(), scan.string()?]);
@@ -248,8 +252,8 @@ impl ElementDecoder {
         self.add([name].into_iter().chain(value));
     }
 
-    fn open_packed(&mut self, packing: Packing, scan: &mut Scan<'_>) -> Result<(), ParseError> {
-        self.packed = Some(PackedUnit {
+    fn open_packed(&mut self, packing: Packing, scan: &mut Scanner<'_>) -> Result<(), ParseError> {
+        self.packed = Some(PackedString {
             elements: PackedReader::open(packing, scan)?,
             strings: Vec::new(),
             template: None,
@@ -260,12 +264,12 @@ impl ElementDecoder {
     /// Adds elements until the piece is full. Returns whether the packed string has ended.
     fn read_packed(
         &mut self,
-        unit: &mut PackedUnit,
-        scan: &mut Scan<'_>,
+        unit: &mut PackedString,
+        scan: &mut Scanner<'_>,
         templates: &Templates,
     ) -> Result<bool, ParseError> {
         let is_templated = self.layout == Layout::PackedByTemplate;
-        while !self.is_full() || self.size == PieceSize::WholePacks {
+        while !self.is_full() || self.size == PieceSize::KeepPacked {
             match unit.elements.next(scan)? {
                 element if is_templated => {
                     if !self.add_templated(&mut unit.template, element, templates)? {
@@ -283,7 +287,7 @@ impl ElementDecoder {
     /// Adds an element if `last` completes it. Otherwise appends `last` to the strings in `partial`.
     fn add_packed(&mut self, partial: &mut Vec<Element>, last: Element) -> Result<(), ParseError> {
         let has_deadline = matches!(self.layout, Layout::PackedWithDeadlines { .. });
-        if partial.len() + 1 < self.width() + usize::from(has_deadline) {
+        if partial.len() + 1 < self.strings_per_element() + usize::from(has_deadline) {
             partial.push(last);
             return Ok(());
         }
@@ -328,7 +332,7 @@ impl ElementDecoder {
     }
 
     /// The number of packed strings per element.
-    fn width(&self) -> usize {
+    fn strings_per_element(&self) -> usize {
         match self.kind {
             ValueKind::Hash | ValueKind::SortedSet => 2,
             _ => 1,
@@ -362,7 +366,7 @@ fn pairs(mut strings: impl Iterator<Item = Bytes>) -> impl Iterator<Item = (Byte
 }
 
 /// Reads a score in the text format used before version 4: a length byte and the text, or a marker for NaN or an infinity.
-fn read_text_score(scan: &mut Scan<'_>) -> Result<f64, ParseError> {
+fn read_text_score(scan: &mut Scanner<'_>) -> Result<f64, ParseError> {
     match scan.byte()? {
         253 => Ok(f64::NAN),
         254 => Ok(f64::INFINITY),

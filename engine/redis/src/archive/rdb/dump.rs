@@ -8,7 +8,7 @@ use super::decode::{Decoder, Templates};
 use super::encode::{StringEncoder, value_type};
 use super::kind::{Layout, layout_of, module_name};
 use super::long_string::LongString;
-use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scan};
+use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scanner};
 use super::version::{Dialect, dialect_of};
 use super::{CHECKSUM_BYTES, ElementDeadline, Piece, PieceSize, ValueKind, stream};
 use crate::archive::crc64;
@@ -25,7 +25,7 @@ pub(crate) fn dump_version(type_byte: u8) -> u16 {
     }
 }
 
-/// Whether a dumped collection is a hash with deadlines, or comes from a server that writes the shortest back-lengths.
+/// Whether a dumped collection is a hash with field TTLs, or is from Redis 8.8 or later, whose listpacks omit a padding byte.
 pub(crate) fn may_have_newer_encoding(payload: &[u8]) -> bool {
     const REDIS_8_8: u8 = 14;
     let footer = payload.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>();
@@ -172,9 +172,9 @@ struct Input {
 impl Input {
     fn read<T>(
         &mut self,
-        read: impl FnOnce(&mut Scan<'_>) -> Result<T, ParseError>,
+        read: impl FnOnce(&mut Scanner<'_>) -> Result<T, ParseError>,
     ) -> Result<T, DumpError> {
-        let mut scan = Scan::new(&self.rest, self.rest.len() as u64)
+        let mut scan = Scanner::new(&self.rest, self.rest.len() as u64)
             .with_max_element_bytes(self.max_element_bytes);
         let value = read(&mut scan).map_err(|error| match error {
             ParseError::ElementTooLarge => DumpError::ElementTooLarge,
@@ -239,22 +239,22 @@ impl DumpedPieces {
         self.decoder.deadlines()
     }
 
-    /// Adds [stand-in entries](stream::StandIns) to a stream's pieces, which takes an extra pass over it. Call before
-    /// reading the first piece.
+    /// Adds [dummy entries](stream::DummyEntries) for a stream's deleted but pending messages, which takes an extra pass
+    /// over it. Call before reading the first piece.
     ///
     /// # Errors
     /// The same as [`Self::next_piece`].
-    pub fn add_stand_ins(&mut self) -> Result<(), DumpError> {
+    pub fn add_dummy_entries(&mut self) -> Result<(), DumpError> {
         let Decoder::Stream(decoder) = &mut self.decoder else {
             return Ok(());
         };
-        let (mut input, mut lookahead) = (self.input.clone(), decoder.restarted());
+        let (mut input, mut lookahead) = (self.input.clone(), decoder.for_new_pass());
         let mut ids = Vec::new();
         while !lookahead.is_done() {
             let piece = input.read(|scan| lookahead.step(scan))?;
             ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
         }
-        decoder.add_stand_ins(ids);
+        decoder.add_dummy_entries(ids);
         Ok(())
     }
 
@@ -265,7 +265,7 @@ impl DumpedPieces {
     pub fn next_piece(&mut self) -> Result<Option<Piece>, DumpError> {
         let templates = Templates::new();
         while !self.decoder.is_done() {
-            let step = |scan: &mut Scan<'_>| self.decoder.step(scan, &templates);
+            let step = |scan: &mut Scanner<'_>| self.decoder.step(scan, &templates);
             if let Some(piece) = self.input.read(step)? {
                 return Ok(Some(piece));
             }

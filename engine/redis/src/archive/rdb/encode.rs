@@ -145,7 +145,7 @@ pub(crate) struct StringEncoder {
     compressor: Option<Compressor>,
     compressed: Vec<u8>,
     /// The number of consecutive strings that were long enough but were not compressed.
-    failures: usize,
+    failure_count: usize,
 }
 
 /// Appends the header of an LZF-compressed string.
@@ -161,7 +161,7 @@ impl StringEncoder {
             compress,
             compressor: None,
             compressed: Vec::new(),
-            failures: 0,
+            failure_count: 0,
         }
     }
 
@@ -204,8 +204,9 @@ impl StringEncoder {
         if !self.compress || bytes.len() < MIN_COMPRESS_BYTES {
             return false;
         }
-        self.failures += 1;
-        if self.failures > MAX_FAILURES && !self.failures.is_multiple_of(SAMPLE_INTERVAL) {
+        self.failure_count += 1;
+        if self.failure_count > MAX_FAILURES && !self.failure_count.is_multiple_of(SAMPLE_INTERVAL)
+        {
             return false;
         }
         let compressor = self.compressor.get_or_insert_default();
@@ -213,7 +214,7 @@ impl StringEncoder {
         if !compressor.compress(bytes, &mut self.compressed) {
             return false;
         }
-        self.failures = 0;
+        self.failure_count = 0;
         put_lzf_header(out, self.compressed.len(), bytes.len());
         out.extend_from_slice(&self.compressed);
         self.compressed.shrink_to(MAX_SCRATCH_BYTES);

@@ -56,8 +56,8 @@ impl fmt::Display for ValueKind {
 pub(super) enum Layout {
     /// One string that holds all elements.
     Packed(Packing),
-    /// A listpack with a deadline after each element. With `earliest_first`, the earliest deadline (8 bytes) precedes it.
-    PackedWithDeadlines { earliest_first: bool },
+    /// A listpack with a deadline after each element. With `has_min_expiry`, the earliest deadline (8 bytes) precedes it.
+    PackedWithDeadlines { has_min_expiry: bool },
     /// A listpack with a template ID, then one value per template field.
     PackedByTemplate,
     /// A number, then a string.
@@ -72,9 +72,9 @@ pub(super) enum Layout {
     Scores,
     /// A count, then that many quicklist nodes, each a node type and a string.
     Quicklist,
-    /// A count, then that many (deadline, field, value) triples. With `earliest_first`, the earliest deadline (8 bytes)
+    /// A count, then that many (deadline, field, value) triples. With `has_min_expiry`, the earliest deadline (8 bytes)
     /// precedes the count.
-    FieldsWithDeadlines { earliest_first: bool },
+    FieldsWithDeadlines { has_min_expiry: bool },
     /// The earliest deadline (8 bytes), a count, then that many pairs of deadline and member.
     MembersWithDeadlines,
     /// Valkey: a count, then that many (field, value, 8-byte deadline) triples.
@@ -103,8 +103,8 @@ impl Layout {
     /// Whether the value starts with its earliest element deadline (8 bytes).
     pub(super) fn begins_with_deadline(self) -> bool {
         match self {
-            Self::PackedWithDeadlines { earliest_first }
-            | Self::FieldsWithDeadlines { earliest_first } => earliest_first,
+            Self::PackedWithDeadlines { has_min_expiry }
+            | Self::FieldsWithDeadlines { has_min_expiry } => has_min_expiry,
             other => other == Self::MembersWithDeadlines,
         }
     }
@@ -144,8 +144,8 @@ pub(super) fn layout_of(type_byte: u8, dialect: Dialect) -> Option<(ValueKind, L
 fn layout_of_redis(type_byte: u8) -> Option<(ValueKind, Layout)> {
     use Layout::{FieldsWithDeadlines, PackedWithDeadlines, Stream};
     use ValueKind::{Hash, Set};
-    let fields = |earliest_first| FieldsWithDeadlines { earliest_first };
-    let packed = |earliest_first| PackedWithDeadlines { earliest_first };
+    let fields = |has_min_expiry| FieldsWithDeadlines { has_min_expiry };
+    let packed = |has_min_expiry| PackedWithDeadlines { has_min_expiry };
     let by_template = |template, fields| Layout::ByTemplate { template, fields };
     Some(match type_byte {
         22 => (Hash, fields(false)),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::dump::{DUMP_VERSION, DumpError, verify_footer, with_footer};
-use super::scan::{ParseError, Scan};
+use super::scan::{ParseError, Scanner};
 use super::{opcode, put_string};
 
 /// The limit on how much decompression may expand a payload. Far more code than a server accepts.
@@ -31,7 +31,7 @@ pub fn dump_libraries(sources: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Ve
 /// content.
 pub fn read_libraries(payload: &[u8]) -> Result<Vec<Bytes>, DumpError> {
     let (items, _) = verify_footer(payload)?;
-    let mut scan = Scan::new(items, items.len() as u64);
+    let mut scan = Scanner::new(items, items.len() as u64);
     let (mut sources, mut budget_bytes) = (Vec::new(), items.len() + MAX_GROWTH_BYTES);
     while !scan.is_at_end() {
         scan = scan.with_max_element_bytes(budget_bytes);

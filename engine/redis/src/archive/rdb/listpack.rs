@@ -189,13 +189,13 @@ impl Builder {
 mod tests {
     use super::super::packed::{PackedReader, Packing};
     use super::super::put_string;
-    use super::super::scan::Scan;
+    use super::super::scan::Scanner;
     use super::*;
 
     fn read(listpack: &Bytes) -> Result<Vec<Element>, ParseError> {
         let mut string = Vec::new();
         put_string(&mut string, listpack);
-        let mut scan = Scan::new(&string, string.len() as u64);
+        let mut scan = Scanner::new(&string, string.len() as u64);
         let mut packed = PackedReader::open(Packing::Listpack, &mut scan)?;
         std::iter::from_fn(|| packed.next(&mut scan).transpose()).collect()
     }

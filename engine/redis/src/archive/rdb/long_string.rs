@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::scan::{INVALID_LZF, ParseError, Scan};
+use super::scan::{INVALID_LZF, ParseError, Scanner};
 use crate::archive::lzf;
 use crate::archive::sparse::STRING_PART_BYTES;
 
@@ -45,7 +45,7 @@ impl LongString {
     /// Appends the next part to `out`. [`ParseError::Incomplete`] leaves the state unchanged.
     pub(super) fn read(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), ParseError> {
         let len = self.remaining.min(STRING_PART_BYTES);
@@ -71,7 +71,10 @@ impl LongString {
     }
 
     /// Returns the next part, or `None` after the last.
-    pub(super) fn next_part(&mut self, scan: &mut Scan<'_>) -> Result<Option<Bytes>, ParseError> {
+    pub(super) fn next_part(
+        &mut self,
+        scan: &mut Scanner<'_>,
+    ) -> Result<Option<Bytes>, ParseError> {
         if self.remaining == 0 && self.stored_remaining == 0 {
             return Ok(None);
         }

@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 
 use super::listpack::{self, Element};
 use super::long_string::LongString;
-use super::scan::{ParseError, Scan};
+use super::scan::{ParseError, Scanner};
 use crate::archive::sparse::STRING_PART_BYTES;
 
 /// The last byte of a listpack, a ziplist and a zipmap.
@@ -40,7 +40,7 @@ pub(super) struct PackedReader {
     /// The buffered, unparsed bytes of the string.
     buffer: Bytes,
     /// Accumulates the next buffer until it has `needed` bytes.
-    collected: Vec<u8>,
+    next_buffer: Vec<u8>,
     needed: usize,
     /// The part of the string that has not been buffered yet.
     rest: LongString,
@@ -48,7 +48,7 @@ pub(super) struct PackedReader {
 
 impl PackedReader {
     /// Starts to read the next string in `scan`.
-    pub(super) fn open(packing: Packing, scan: &mut Scan<'_>) -> Result<Self, ParseError> {
+    pub(super) fn open(packing: Packing, scan: &mut Scanner<'_>) -> Result<Self, ParseError> {
         let long = scan.long_string(|stored_len, len| stored_len.max(len) > STRING_PART_BYTES)?;
         let (buffer, rest) = match long {
             Some(rest) => (Bytes::new(), rest),
@@ -58,20 +58,20 @@ impl PackedReader {
         Ok(Self {
             parser: Parser {
                 packing,
-                declared: None,
+                declared_count: None,
                 count: 0,
                 element_bytes: 0,
             },
             buffer,
-            collected: Vec::new(),
+            next_buffer: Vec::new(),
             needed: 0,
             rest,
         })
     }
 
-    /// Returns the next element, or `None` after the last. Consumed input is [committed](Scan::commit), so the call can be
+    /// Returns the next element, or `None` after the last. Consumed input is [committed](Scanner::commit), so the call can be
     /// retried after [`ParseError::Incomplete`].
-    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Element>, ParseError> {
+    pub(super) fn next(&mut self, scan: &mut Scanner<'_>) -> Result<Option<Element>, ParseError> {
         loop {
             if self.needed > 0 {
                 self.refill(scan)?;
@@ -89,7 +89,7 @@ impl PackedReader {
                 Err(ParseError::Incomplete(len)) => {
                     scan.check_element(len)?;
                     self.needed = remaining.min(len + MAX_TRAILER_BYTES);
-                    let collected = &mut self.collected;
+                    let collected = &mut self.next_buffer;
                     collected.reserve_exact(self.needed + STRING_PART_BYTES);
                     collected.extend_from_slice(&std::mem::take(&mut self.buffer));
                 }
@@ -98,12 +98,12 @@ impl PackedReader {
         }
     }
 
-    fn refill(&mut self, scan: &mut Scan<'_>) -> Result<(), ParseError> {
-        while self.collected.len() < self.needed {
-            self.rest.read(scan, &mut self.collected)?;
+    fn refill(&mut self, scan: &mut Scanner<'_>) -> Result<(), ParseError> {
+        while self.next_buffer.len() < self.needed {
+            self.rest.read(scan, &mut self.next_buffer)?;
             scan.commit();
         }
-        self.buffer = std::mem::take(&mut self.collected).into();
+        self.buffer = std::mem::take(&mut self.next_buffer).into();
         self.needed = 0;
         Ok(())
     }
@@ -114,7 +114,7 @@ impl PackedReader {
 struct Parser {
     packing: Packing,
     /// The element count from the header; `None` until the header has been read.
-    declared: Option<u32>,
+    declared_count: Option<u32>,
     count: u32,
     /// The width of an intset's integers, or the length of the previous ziplist entry.
     element_bytes: usize,
@@ -122,11 +122,11 @@ struct Parser {
 
 impl Parser {
     fn next(&mut self, cursor: &mut Cursor<'_>) -> Result<Option<Element>, ParseError> {
-        let declared = match self.declared {
+        let declared = match self.declared_count {
             Some(declared) => declared,
             None => self.read_header(cursor)?,
         };
-        self.declared = Some(declared);
+        self.declared_count = Some(declared);
         if self.is_at_end(cursor, declared)? {
             return Ok(None);
         }

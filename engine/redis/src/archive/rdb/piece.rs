@@ -18,7 +18,7 @@ pub(crate) enum PieceSize {
     #[default]
     Bounded,
     /// Never split within a packed string. The records written by older RESTORE entries depend on this.
-    WholePacks,
+    KeepPacked,
 }
 
 /// Consecutive elements of a collection, in file order.

@@ -16,7 +16,7 @@ const TRUNCATED: ParseError = ParseError::Corrupt("unexpected end of file in a s
 /// The reason why parsing stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ParseError {
-    /// More input is needed: this many bytes in total, counted from the start or the last [commit](Scan::commit).
+    /// More input is needed: this many bytes in total, counted from the start or the last [commit](Scanner::commit).
     Incomplete(usize),
     /// The input is invalid, for the given reason.
     Corrupt(&'static str),
@@ -30,7 +30,7 @@ pub(super) enum ParseError {
 }
 
 /// A cursor over a buffer that may end in the middle of an item.
-pub(super) struct Scan<'a> {
+pub(super) struct Scanner<'a> {
     bytes: &'a [u8],
     at: usize,
     /// The number of bytes from the start of `bytes` to the end of the file.
@@ -63,7 +63,7 @@ enum Length {
     Compressed,
 }
 
-impl<'a> Scan<'a> {
+impl<'a> Scanner<'a> {
     pub(super) fn new(bytes: &'a [u8], remaining: u64) -> Self {
         Self {
             bytes,

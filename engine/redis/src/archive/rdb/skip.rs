@@ -2,7 +2,7 @@
 
 use super::CHECKSUM_BYTES;
 use super::kind::Layout;
-use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scan};
+use super::scan::{MAX_ELEMENT_BYTES, ParseError, Scanner};
 use super::window::Window;
 use trilith_store::record::MAX_VALUE_BYTES;
 use trilith_store::storage::Reader;
@@ -53,7 +53,7 @@ pub(super) async fn value<R: Reader>(window: &mut Window<R>, layout: Layout) -> 
             Ok(())
         }
         Layout::ModuleAux => {
-            // When to load the data: the number's type, then the number.
+            // The module's `when` field (load before or after the keys): its type, then its value.
             skip_numbers(window, 2).await?;
             skip_module_data(window).await
         }
@@ -234,10 +234,10 @@ async fn read_number<R: Reader>(window: &mut Window<R>) -> Result<u64> {
 /// Runs `read` on the window, refilling and retrying until it has enough input, and consumes the bytes that it parsed.
 pub(super) async fn parse_with_refill<R: Reader, T>(
     window: &mut Window<R>,
-    mut read: impl FnMut(&mut Scan<'_>) -> Result<T, ParseError>,
+    mut read: impl FnMut(&mut Scanner<'_>) -> Result<T, ParseError>,
 ) -> Result<T> {
     loop {
-        let mut scan = Scan::new(window.buffered(), window.remaining());
+        let mut scan = Scanner::new(window.buffered(), window.remaining());
         match read(&mut scan) {
             Ok(value) => {
                 window.consume(scan.offset());

@@ -1,7 +1,7 @@
 //! Writes an RDB file to storage, with bounded memory.
 
 use super::{EncodeOptions, Encoder, KeyCounts};
-use crate::archive::draft_of;
+use crate::archive::temp_file_for;
 use trilith_store::Result;
 use trilith_store::storage::{Durability, Object, Storage, Writer as _};
 
@@ -20,21 +20,21 @@ pub struct WriteSummary {
     pub keys: u64,
 }
 
-/// Writes one RDB file as a draft, which is renamed into place once it is complete and synced. Any existing file of that
-/// name is kept until then. Buffers about 1 MiB, or the longest entry if that is larger.
+/// Writes one RDB file under a temporary name, and renames it into place once it is complete and synced. Any existing file
+/// of that name is kept until then. Buffers about 1 MiB, or the longest entry if that is larger.
 pub struct Writer<S: Storage> {
     storage: S,
     writer: S::Writer,
     name: Box<str>,
     encoder: Encoder,
     buffer: Vec<u8>,
-    appended: u64,
-    synced: u64,
+    appended_bytes: u64,
+    synced_bytes: u64,
     keys: u64,
 }
 
 impl<S: Storage> Writer<S> {
-    /// Creates the draft of the archive file `name`, replacing any leftover draft.
+    /// Creates the temporary file for the archive file `name`, replacing any leftover one.
     ///
     /// # Errors
     /// `Invalid` for an unsupported version, and any storage error.
@@ -48,15 +48,15 @@ impl<S: Storage> Writer<S> {
         let mut encoder = Encoder::new(options)?;
         let mut buffer = Vec::new();
         encoder.header(&mut buffer, aux, counts);
-        let writer = storage.create(draft_of(name)).await?;
+        let writer = storage.create(temp_file_for(name)).await?;
         Ok(Self {
             storage,
             writer,
             name: name.into(),
             encoder,
             buffer,
-            appended: 0,
-            synced: 0,
+            appended_bytes: 0,
+            synced_bytes: 0,
             keys: 0,
         })
     }
@@ -84,42 +84,42 @@ impl<S: Storage> Writer<S> {
 
     /// The number of bytes encoded so far, including buffered ones.
     pub fn bytes(&self) -> u64 {
-        self.appended + self.buffer.len() as u64
+        self.appended_bytes + self.buffer.len() as u64
     }
 
     /// Completes and syncs the file, and renames it into place.
     pub async fn finish(mut self) -> Result<WriteSummary> {
         self.encoder.end(&mut self.buffer);
         self.flush().await?;
-        let synced = self.writer.settle(self.appended, Durability::Synced);
+        let synced = self.writer.settle(self.appended_bytes, Durability::Synced);
         synced.await?;
         let summary = WriteSummary {
-            bytes: self.appended,
+            bytes: self.appended_bytes,
             keys: self.keys,
         };
         drop(self.writer);
         let to = Object::Archive(self.name.clone());
-        self.storage.replace(draft_of(&self.name), to).await?;
+        self.storage.replace(temp_file_for(&self.name), to).await?;
         Ok(summary)
     }
 
-    /// Abandons the file and removes its draft.
+    /// Abandons the write and removes the temporary file.
     pub async fn abandon(self) -> Result<()> {
         drop(self.writer);
-        self.storage.remove(vec![draft_of(&self.name)]).await
+        self.storage.remove(vec![temp_file_for(&self.name)]).await
     }
 
     /// Writes the buffer in bounded appends, so that the storage layer also buffers at most one.
     async fn flush(&mut self) -> Result<()> {
         for bytes in self.buffer.chunks(WRITE_BYTES) {
-            self.appended = self.writer.append(bytes)?;
-            let durability = if self.appended - self.synced >= SYNC_INTERVAL_BYTES {
-                self.synced = self.appended;
+            self.appended_bytes = self.writer.append(bytes)?;
+            let durability = if self.appended_bytes - self.synced_bytes >= SYNC_INTERVAL_BYTES {
+                self.synced_bytes = self.appended_bytes;
                 Durability::Synced
             } else {
                 Durability::Written
             };
-            self.writer.settle(self.appended, durability).await?;
+            self.writer.settle(self.appended_bytes, durability).await?;
         }
         self.buffer.clear();
         self.buffer.shrink_to(2 * WRITE_BYTES);

@@ -9,7 +9,7 @@ mod stream;
 mod subscription;
 
 use super::Archiver;
-use trilith_store::db::closing;
+use trilith_store::db::closing_error;
 use trilith_store::{Result, Runtime, Storage};
 
 pub use snapshot::{ReplicaSnapshot, SnapshotReader};
@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.db.upgrade()?.await_counts().await?;
         self.between_batches(move |this| {
             let state = this.pin_state()?;
-            let archiver = this.weak_self.upgrade().ok_or_else(closing)?;
+            let archiver = this.weak_self.upgrade().ok_or_else(closing_error)?;
             // Library changes are not log entries, so this lock orders each one before or after the snapshot.
             let libraries = this.libraries.lock();
             let sources = libraries.sources.clone().unwrap_or_default();
@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// A counter that increases whenever a whole range is replaced or removed.
-    pub fn stream_gaps(&self) -> u64 {
-        self.stream.gaps()
+    pub fn stream_gap_count(&self) -> u64 {
+        self.stream.gap_count()
     }
 }

@@ -16,7 +16,7 @@ pub struct ReplicaSnapshot<S: Storage, R: Runtime> {
     archiver: Arc<Archiver<S, R>>,
     state: PinnedState<S, R>,
     libraries: Vec<Bytes>,
-    gaps: u64,
+    gap_count: u64,
 }
 
 impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
         libraries: Vec<Bytes>,
     ) -> Self {
         Self {
-            gaps: archiver.stream_gaps(),
+            gap_count: archiver.stream_gap_count(),
             archiver,
             state,
             libraries,
@@ -104,7 +104,7 @@ impl<S: Storage, R: Runtime> SnapshotReader<'_, S, R> {
         } else {
             encoder.end(out);
         }
-        if self.snapshot.archiver.stream_gaps() != self.snapshot.gaps {
+        if self.snapshot.archiver.stream_gap_count() != self.snapshot.gap_count {
             let detail = "a range on this node was replaced or removed meanwhile; try again";
             return Err(Error::new(ErrorKind::Failed, "sending a snapshot", detail));
         }

@@ -1,7 +1,7 @@
 //! Turns applied entries into the replication stream, and queues it for each subscription.
 //!
-//! A *unit* is an entry, or the entries of an atomic batch. A unit with several commands is enclosed in MULTI and EXEC, and
-//! is queued only once it is complete. Every unit starts and ends in database 0.
+//! The commands of one entry, or of the entries of an atomic batch, form an *atomic group*. A group is queued only once it
+//! is complete, enclosed in MULTI and EXEC if it has several commands. Every group starts and ends in database 0.
 
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -34,7 +34,7 @@ pub struct StreamPosition {
 /// A stream position that may follow deferred commands of unknown length.
 #[derive(Clone)]
 pub(super) struct LazyPosition<S: Storage, R: Runtime> {
-    /// The position without the unmeasured commands.
+    /// The position, excluding deferred commands whose length is not known yet.
     pub known: StreamPosition,
     unmeasured: Vec<Arc<DeferredCommands<S, R>>>,
 }
@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> LazyPosition<S, R> {
 
 /// The producer side of the replication stream, which appends commands to every subscription's backlog.
 pub(in crate::archiver) struct Stream<S: Storage, R: Runtime> {
-    /// Whether any subscription exists. Becomes true only between units.
+    /// Whether any subscription exists. Becomes true only between entries, outside an atomic batch.
     is_active: AtomicBool,
     state: Mutex<State<S, R>>,
 }
@@ -67,7 +67,7 @@ pub(in crate::archiver) struct Stream<S: Storage, R: Runtime> {
 struct State<S: Storage, R: Runtime> {
     backlogs: Vec<Arc<Backlog<S, R>>>,
     end: LazyPosition<S, R>,
-    gaps: u64,
+    gap_count: u64,
     staged: StagedCommands<S, R>,
 }
 
@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         let state = State {
             backlogs: Vec::new(),
             end,
-            gaps: 0,
+            gap_count: 0,
             staged: StagedCommands::new(),
         };
         Self {
@@ -119,8 +119,8 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         state.end.clone()
     }
 
-    pub(super) fn gaps(&self) -> u64 {
-        self.state.lock().gaps
+    pub(super) fn gap_count(&self) -> u64 {
+        self.state.lock().gap_count
     }
 
     /// Drops the backlogs that have ended, and the pins of deferred commands whose length is now known.
@@ -129,8 +129,8 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
     }
 
     /// Ends all subscriptions, because keys are changing without a log entry.
-    pub fn gap(&self) {
-        self.state.lock().gaps += 1;
+    pub fn record_gap(&self) {
+        self.state.lock().gap_count += 1;
         self.update(|state| {
             for backlog in &state.backlogs {
                 backlog.end(EndReason::Gap);
@@ -138,7 +138,7 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         });
     }
 
-    /// Starts the next entry's unit with commands that remove the keys that the entry clears.
+    /// Stages, ahead of the next entry's commands, the commands that remove the keys that the entry clears.
     pub fn before_clear(&self, db: &RangeDb<S, R, CommandMachine>, changes: &Changes) {
         let pin = db.pin();
         self.update(|State { staged, .. }| {
@@ -182,7 +182,7 @@ impl<S: Storage, R: Runtime> Stream<S, R> {
         });
     }
 
-    /// Adds a unit of commands that do not come from a log entry.
+    /// Adds commands that do not come from a log entry, as one atomic group.
     pub fn add_commands(&self, commands: &[u8]) {
         self.update(|state| {
             let mut staged = StagedCommands::new();
@@ -242,7 +242,7 @@ impl<S: Storage, R: Runtime> StagedCommands<S, R> {
         }
     }
 
-    /// Adds an entry's commands, and ends the unit unless `is_in_batch`.
+    /// Adds an entry's commands, and ends the atomic group unless `is_in_batch`.
     fn add(&mut self, commands: &[u8], is_in_batch: bool) {
         if let Some((first, _)) = encode::commands_in(commands).next()
             && (is_in_batch || first.end < commands.len() || self.placeholder_pin.is_some())

@@ -46,7 +46,7 @@ pub enum EndReason {
 /// The commands that a subscription has yet to read.
 pub struct Backlog<S: Storage, R: Runtime> {
     queue: Mutex<Queue<S, R>>,
-    filled: Signal,
+    not_empty: Signal,
     closed: Signal,
 }
 
@@ -69,13 +69,15 @@ impl<S: Storage, R: Runtime> Backlog<S, R> {
     }
 
     /// Waits until the subscription has ended.
-    pub async fn ended(&self) -> EndReason {
+    pub async fn await_end(&self) -> EndReason {
         self.closed.wait(|| self.queue.lock().end_reason).await
     }
 
     /// Waits until the backlog is not empty.
-    pub async fn filled(&self) {
-        self.filled.wait(|| (self.bytes() > 0).then_some(())).await;
+    pub async fn await_data(&self) {
+        self.not_empty
+            .wait(|| (self.bytes() > 0).then_some(()))
+            .await;
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -98,7 +100,7 @@ impl<S: Storage, R: Runtime> Backlog<S, R> {
         queue.bytes = bytes;
         queue.items.extend(items.iter().cloned());
         drop(queue);
-        self.filled.notify();
+        self.not_empty.notify();
     }
 
     /// Removes the first item, or only the first `max_bytes` of its commands.
@@ -124,7 +126,7 @@ pub struct Subscription<S: Storage, R: Runtime> {
     archiver: Arc<Archiver<S, R>>,
     backlog: Arc<Backlog<S, R>>,
     start: LazyPosition<S, R>,
-    generating: Option<ActiveGenerator<S, R>>,
+    active_generator: Option<ActiveGenerator<S, R>>,
 }
 
 struct ActiveGenerator<S: Storage, R: Runtime> {
@@ -144,7 +146,7 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
         };
         let backlog = Arc::new(Backlog {
             queue: Mutex::new(queue),
-            filled: Signal::default(),
+            not_empty: Signal::default(),
             closed: Signal::default(),
         });
         let start = archiver.stream.attach(Arc::clone(&backlog));
@@ -152,7 +154,7 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
             archiver,
             backlog,
             start,
-            generating: None,
+            active_generator: None,
         }
     }
 
@@ -169,21 +171,21 @@ impl<S: Storage, R: Runtime> Subscription<S, R> {
     /// Fills `out` with available commands, up to about `bytes`. Drop the subscription after an error or a cancellation.
     pub async fn read(&mut self, out: &mut Vec<u8>, bytes: usize) -> Result<()> {
         while out.len() < bytes {
-            if let Some(generating) = &mut self.generating {
+            if let Some(generating) = &mut self.active_generator {
                 let (db, before) = (self.archiver.db.upgrade()?, out.len());
                 if generating.generator.put_next(&db, out).await? {
                     generating.bytes += (out.len() - before) as u64;
                     continue;
                 }
                 generating.deferred.bytes.get_or_init(|| generating.bytes);
-                self.generating = None;
+                self.active_generator = None;
                 self.archiver.stream.prune();
             }
             match self.backlog.pop(bytes) {
                 None => break,
                 Some(Item::Commands(commands)) => out.extend_from_slice(&commands),
                 Some(Item::Deferred(deferred)) => {
-                    self.generating = Some(ActiveGenerator {
+                    self.active_generator = Some(ActiveGenerator {
                         generator: deferred.generator()?,
                         deferred,
                         bytes: 0,

@@ -9,27 +9,27 @@ use trilith_store::abort::Abort;
 use super::{Deadlines, Hash};
 use crate::archive::rdb::{Field, field_deadline_commands};
 use crate::collection::map::Layout;
-use crate::collection::{Chunks, Pager, Pairs, Transient};
+use crate::collection::{Chunks, Pager, Pairs, TransientChunks};
 
 impl Hash {
-    /// The earliest field deadline, including those of hidden fields.
+    /// The earliest field deadline, including those of expired fields that are still stored.
     pub fn first_deadline_ms(&self) -> Option<u64> {
         self.deadlines.as_ref().map(|deadlines| deadlines.first_ms)
     }
 
-    /// The latest field deadline, including those of hidden fields. `None` if any field has no deadline.
+    /// The latest field deadline, including those of expired fields. `None` if any field has no deadline.
     pub fn last_deadline_ms(&self, chunks: &dyn Chunks) -> Result<Option<u64>, Abort> {
         let (Some(deadlines), 0) = (&self.deadlines, self.persistent_len()) else {
             return Ok(None);
         };
         let ranks = deadlines.len().saturating_sub(1)..deadlines.len();
-        let mut last = deadlines.range(&Transient(chunks), &self.map.buffer, ranks)?;
+        let mut last = deadlines.range(&TransientChunks(chunks), &self.map.buffer, ranks)?;
         Ok(last.pop().map(|(deadline_ms, _)| deadline_ms))
     }
 
     /// The number of fields that are hidden because they have expired.
     pub fn expired_len(&self) -> u64 {
-        self.expired
+        self.expired_len
     }
 
     /// The number of fields without a deadline.
@@ -95,7 +95,7 @@ impl Hash {
         let (Some(deadlines), buffer) = (&self.deadlines, &self.map.buffer) else {
             return Ok(Vec::new());
         };
-        let due = deadlines.range(chunks, buffer, 0..self.expired.min(limit))?;
+        let due = deadlines.range(chunks, buffer, 0..self.expired_len.min(limit))?;
         let fields: Vec<Bytes> = due.into_iter().map(|(_, field)| field).collect();
         deadlines.prefetch(chunks, buffer, fields.iter())?;
         if let Layout::Large(table) = &self.map.layout {
@@ -109,7 +109,7 @@ impl Hash {
     }
 
     /// Removes the expired fields among `fields`, and returns their number.
-    pub fn remove_hidden<'a>(
+    pub fn remove_if_expired<'a>(
         &mut self,
         chunks: &dyn Chunks,
         fields: impl Iterator<Item = &'a Bytes> + Clone,
@@ -117,7 +117,7 @@ impl Hash {
         self.prefetch_writes(chunks, fields.clone())?;
         let mut removed = 0;
         for field in fields {
-            if self.is_hidden(chunks, field)? {
+            if self.is_expired(chunks, field)? {
                 self.clear_deadline(chunks, field)?;
                 removed += u64::from(self.map.remove(chunks, "HDEL", field)?);
             }
@@ -125,7 +125,7 @@ impl Hash {
         Ok(removed)
     }
 
-    /// Like [`Self::page`], but includes deadlines and hidden fields.
+    /// Like [`Self::page`], but includes deadlines and expired fields.
     pub fn page_with_deadlines(
         &self,
         chunks: &dyn Chunks,
@@ -171,8 +171,12 @@ impl Hash {
         pairs.into_iter().map(field).collect()
     }
 
-    pub(super) fn without_hidden(&self, chunks: &dyn Chunks, pairs: Pairs) -> Result<Pairs, Abort> {
-        if self.expired == 0 {
+    pub(super) fn without_expired(
+        &self,
+        chunks: &dyn Chunks,
+        pairs: Pairs,
+    ) -> Result<Pairs, Abort> {
+        if self.expired_len == 0 {
             return Ok(pairs);
         }
         let fields = self.with_deadlines(chunks, pairs)?.into_iter();
@@ -181,11 +185,11 @@ impl Hash {
     }
 
     #[inline]
-    pub(super) fn is_hidden(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
-        Ok(self.expired > 0 && self.has_passed(self.stored_deadline(chunks, field)?))
+    pub(super) fn is_expired(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
+        Ok(self.expired_len > 0 && self.has_passed(self.stored_deadline(chunks, field)?))
     }
 
-    /// Removes the deadline of `field` without journalling it. Returns whether the field was hidden.
+    /// Removes the deadline of `field` without journalling it. Returns whether the field had expired.
     #[inline]
     pub(super) fn clear_deadline(
         &mut self,
@@ -200,7 +204,7 @@ impl Hash {
             self.deadlines = None;
         }
         let was_hidden = self.has_passed(deadline_ms);
-        self.expired = self.expired.saturating_sub(was_hidden.into());
+        self.expired_len = self.expired_len.saturating_sub(was_hidden.into());
         Ok(was_hidden)
     }
 

@@ -1,6 +1,6 @@
 //! Reads many fields of a hash at a cost that depends only on the live (unexpired) fields.
 //!
-//! Each read first finds the names of live fields, with [transient](Transient) chunk reads, and then loads their values.
+//! Each read first finds the names of live fields, with [transient](TransientChunks) chunk reads, and then loads their values.
 //! The value of an expired field is never loaded or charged to the quota.
 
 use std::collections::BTreeSet;
@@ -13,9 +13,9 @@ use trilith_store::random::Random;
 
 use super::{Hash, MAX_DRAWS_PER_FIELD, PersistentFields};
 use crate::archive::rdb::Field;
-use crate::collection::overflow::{Contents, ELEMENT_OVERHEAD_BYTES};
+use crate::collection::overflow::{ELEMENT_OVERHEAD_BYTES, EntryCollector};
 use crate::collection::{
-    Chunks, Collection, Corrupt, End, Pager, Pairs, Sampling, Transient, page_len,
+    Chunks, Collection, Corrupt, End, Pager, Pairs, Sampling, TransientChunks, page_len,
 };
 
 /// The maximum number of stored fields that one scan, or one round of random sampling, examines.
@@ -46,10 +46,10 @@ impl Hash {
     /// Whether a walk of the hash table would skip many expired fields for each live field.
     fn is_mostly_expired(&self) -> bool {
         let min_expired = 4 * self.map.buffer.limits().chunk_bytes as u64;
-        self.map.is_large() && self.expired > min_expired.max(2 * self.len())
+        self.map.is_large() && self.expired_len > min_expired.max(2 * self.len())
     }
 
-    /// Whether [`LiveFields`] are slow without the result of a [`FieldSearch`](super::FieldSearch).
+    /// Whether reading [`LiveFields`] is slow unless a [`FieldSearch`](super::FieldSearch) lists the fields without a TTL.
     pub fn needs_search(&self) -> bool {
         self.is_mostly_expired() && self.persistent_len() > 0 && self.may_list_persistent()
     }
@@ -59,7 +59,7 @@ impl LiveFields {
     /// Creates a view of the live fields. `persistent`, if given, must be valid for the current state of the hash.
     pub fn new(hash: Hash, persistent: Option<PersistentFields>) -> Self {
         let access = match persistent {
-            _ if hash.expired == 0 || !hash.map.is_large() => AccessPath::Direct,
+            _ if hash.expired_len == 0 || !hash.map.is_large() => AccessPath::Direct,
             Some(PersistentFields::Listed(names)) => AccessPath::Ranked(names),
             _ if hash.is_mostly_expired() && hash.persistent_len() == 0 => {
                 AccessPath::Ranked(Arc::default())
@@ -118,7 +118,7 @@ impl LiveFields {
                 };
                 ranked.into_iter().zip(pairs).map(field).collect()
             }
-            _ => self.hash.with_deadlines(&Transient(chunks), pairs)?,
+            _ => self.hash.with_deadlines(&TransientChunks(chunks), pairs)?,
         };
         *pager = next;
         Ok(fields)
@@ -131,7 +131,7 @@ impl LiveFields {
         cursor: u64,
         count: usize,
     ) -> Result<(u64, Pairs), Abort> {
-        let (hash, transient) = (&self.hash, Transient(chunks));
+        let (hash, transient) = (&self.hash, TransientChunks(chunks));
         if !self.skips_expired() {
             return hash.scan(chunks, cursor, count);
         }
@@ -161,7 +161,7 @@ impl LiveFields {
                 let read = |ranks| self.names_at(chunks, persistent, ranks);
                 sampling.sample_by_rank(chunks, len, random, count, read)?
             }
-            AccessPath::Walk if self.hash.expired / len.max(1) > MAX_DRAWS_PER_FIELD as u64 => {
+            AccessPath::Walk if self.hash.expired_len / len.max(1) > MAX_DRAWS_PER_FIELD as u64 => {
                 return sampling.sample(chunks, self.all(chunks)?, random, count);
             }
             AccessPath::Walk => self.sample_names(chunks, random, count, sampling)?,
@@ -217,7 +217,12 @@ impl LiveFields {
         let table = self.hash.large_table()?.without_long_values();
         loop {
             let mut next = *pager;
-            let stored = table.page(&Transient(chunks), &self.hash.map.buffer, &mut next, len)?;
+            let stored = table.page(
+                &TransientChunks(chunks),
+                &self.hash.map.buffer,
+                &mut next,
+                len,
+            )?;
             let is_last = stored.is_empty();
             let page = self.read_pairs(chunks, &self.filter_live(chunks, stored)?)?;
             *pager = next;
@@ -239,9 +244,10 @@ impl LiveFields {
             let names = &persistent[ranks.start as usize..ranks.end.min(listed) as usize];
             return Ok(names.iter().map(|name| (0, name.clone())).collect());
         }
-        let ranks = hash.expired + (ranks.start - listed)..hash.expired + (ranks.end - listed);
+        let ranks =
+            hash.expired_len + (ranks.start - listed)..hash.expired_len + (ranks.end - listed);
         let deadlines = hash.deadlines.as_ref().ok_or(Corrupt)?;
-        deadlines.range(&Transient(chunks), &hash.map.buffer, ranks)
+        deadlines.range(&TransientChunks(chunks), &hash.map.buffer, ranks)
     }
 
     fn names_at(
@@ -263,7 +269,7 @@ impl LiveFields {
         sampling: Sampling,
     ) -> Result<Vec<Bytes>, Abort> {
         chunks.charge(count as u64 * ELEMENT_OVERHEAD_BYTES)?;
-        let (hash, transient) = (&self.hash, Transient(chunks));
+        let (hash, transient) = (&self.hash, TransientChunks(chunks));
         let (table, buffer) = (hash.large_table()?.without_long_values(), &hash.map.buffer);
         let draws_per_field = hash.map.len().div_ceil(hash.len().max(1)) as usize;
         let (mut names, mut seen, mut empty_rounds) = (Vec::new(), BTreeSet::new(), 0);
@@ -288,7 +294,9 @@ impl LiveFields {
     }
 
     fn filter_live(&self, chunks: &dyn Chunks, stored: Pairs) -> Result<Vec<Bytes>, Abort> {
-        let live = self.hash.without_hidden(&Transient(chunks), stored)?;
+        let live = self
+            .hash
+            .without_expired(&TransientChunks(chunks), stored)?;
         Ok(live.into_iter().map(|(name, _)| name).collect())
     }
 
@@ -296,13 +304,17 @@ impl LiveFields {
         self.finish(chunks, self.find_entries(chunks, names)?)
     }
 
-    fn find_entries(&self, chunks: &dyn Chunks, names: &[Bytes]) -> Result<Contents, Abort> {
-        (self.hash.large_table()?).find_entries(&Transient(chunks), &self.hash.map.buffer, names)
+    fn find_entries(&self, chunks: &dyn Chunks, names: &[Bytes]) -> Result<EntryCollector, Abort> {
+        (self.hash.large_table()?).find_entries(
+            &TransientChunks(chunks),
+            &self.hash.map.buffer,
+            names,
+        )
     }
 
-    fn finish(&self, chunks: &dyn Chunks, entries: Contents) -> Result<Pairs, Abort> {
+    fn finish(&self, chunks: &dyn Chunks, entries: EntryCollector) -> Result<Pairs, Abort> {
         chunks.charge(entries.len() as u64 * ELEMENT_OVERHEAD_BYTES)?;
-        let entries = entries.copied(chunks)?;
+        let entries = entries.copy_inline(chunks)?;
         entries.finish(chunks, &self.hash.map.buffer)
     }
 }

@@ -22,8 +22,8 @@ use super::{
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
 
-/// The limit on random draws per requested field. If most draws hit hidden fields, sampling falls back to reading all
-/// visible fields.
+/// The limit on random draws per requested field. If most draws hit expired fields, sampling falls back to reading all
+/// live fields.
 const MAX_DRAWS_PER_FIELD: usize = 256;
 
 /// A handle for a hash. A packed hash keeps its fields in insertion order, like a small hash in Redis.
@@ -37,7 +37,7 @@ pub struct Hash {
     /// Fields whose deadline is at or before this time are hidden.
     now_ms: u64,
     /// The number of fields that are hidden because they have expired.
-    expired: u64,
+    expired_len: u64,
 }
 
 impl Collection for Hash {
@@ -64,22 +64,22 @@ impl Collection for Hash {
 
     #[inline]
     fn hide_expired(&mut self, chunks: &dyn Chunks, now_ms: u64) -> Result<ElementExpiry, Abort> {
-        let (expired, next_ms) = match &self.deadlines {
+        let (expired_len, next_ms) = match &self.deadlines {
             Some(deadlines) if deadlines.first_ms <= now_ms => {
                 deadlines.split_at(chunks, &self.map.buffer, now_ms)?
             }
             _ => (0, self.first_deadline_ms()),
         };
-        (self.now_ms, self.expired) = (now_ms, expired);
+        (self.now_ms, self.expired_len) = (now_ms, expired_len);
         Ok(ElementExpiry {
-            expired,
+            expired_len,
             first_ms: self.first_deadline_ms().unwrap_or(0),
             next_ms,
         })
     }
 
     fn len(&self) -> u64 {
-        self.map.len().saturating_sub(self.expired)
+        self.map.len().saturating_sub(self.expired_len)
     }
 
     fn bytes(&self) -> u64 {
@@ -111,13 +111,13 @@ impl Hash {
             map,
             deadlines,
             now_ms: 0,
-            expired: 0,
+            expired_len: 0,
         }
     }
 
     /// Returns the value of `field`.
     pub fn get(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<Option<Bytes>, Abort> {
-        match self.is_hidden(chunks, field)? {
+        match self.is_expired(chunks, field)? {
             true => Ok(None),
             false => self.map.get(chunks, field),
         }
@@ -125,7 +125,7 @@ impl Hash {
 
     /// Whether `field` exists.
     pub fn contains(&self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
-        Ok(!self.is_hidden(chunks, field)? && self.map.contains(chunks, field)?)
+        Ok(!self.is_expired(chunks, field)? && self.map.contains(chunks, field)?)
     }
 
     /// Sets the value of `field`, and removes its deadline. Returns whether the field is new.
@@ -168,7 +168,7 @@ impl Hash {
 
     /// Removes `field`, and returns whether it existed.
     pub fn remove(&mut self, chunks: &dyn Chunks, field: &[u8]) -> Result<bool, Abort> {
-        if self.is_hidden(chunks, field)? {
+        if self.is_expired(chunks, field)? {
             return Ok(false);
         }
         self.clear_deadline(chunks, field)?;
@@ -212,17 +212,17 @@ impl Hash {
         count: usize,
     ) -> Result<(u64, Pairs), Abort> {
         let (cursor, pairs) = self.map.scan(chunks, cursor, count)?;
-        Ok((cursor, self.without_hidden(chunks, pairs)?))
+        Ok((cursor, self.without_expired(chunks, pairs)?))
     }
 
     /// Returns the next page of fields and values, which is empty at the end. After an abort, `pager` has skipped only
-    /// hidden fields.
+    /// expired fields.
     pub fn page(&self, chunks: &dyn Chunks, pager: &mut Pager) -> Result<Pairs, Abort> {
         loop {
             let mut next = *pager;
             let stored = self.map.page(chunks, &mut next)?;
             let is_last = stored.is_empty() || self.is_empty();
-            let page = self.without_hidden(chunks, stored)?;
+            let page = self.without_expired(chunks, stored)?;
             *pager = next;
             if is_last || !page.is_empty() {
                 return Ok(page);
@@ -230,17 +230,17 @@ impl Hash {
         }
     }
 
-    /// Visits the fields and values if the hash is packed and has no hidden fields. Returns false otherwise.
+    /// Visits the fields and values if the hash is packed and has no expired fields. Returns false otherwise.
     pub fn visit_packed(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Abort> {
-        Ok(self.expired == 0 && self.map.visit_packed(visit)?)
+        Ok(self.expired_len == 0 && self.map.visit_packed(visit)?)
     }
 
     /// All fields and values.
     pub fn all(&self, chunks: &dyn Chunks) -> Result<Pairs, Abort> {
-        if self.expired == 0 {
+        if self.expired_len == 0 {
             return self.map.all(chunks);
         }
-        // Only the visible fields stay in memory, however many are hidden.
+        // Only the live fields stay in memory, however many have expired.
         let (mut all, mut pager) = (Vec::new(), Pager::default());
         chunks.charge(self.len() * ELEMENT_OVERHEAD_BYTES)?;
         while (all.len() as u64) < self.len()
@@ -260,7 +260,7 @@ impl Hash {
         count: usize,
         sampling: Sampling,
     ) -> Result<Pairs, Abort> {
-        if self.expired == 0 {
+        if self.expired_len == 0 {
             return self.map.random(chunks, random, count, sampling);
         }
         let (mut picked, mut draws) = (Vec::new(), count);
@@ -269,7 +269,7 @@ impl Hash {
                 return sampling.sample(chunks, self.all(chunks)?, random, count);
             }
             picked =
-                self.without_hidden(chunks, self.map.random(chunks, random, draws, sampling)?)?;
+                self.without_expired(chunks, self.map.random(chunks, random, draws, sampling)?)?;
             draws = draws.saturating_mul(2);
         }
         picked.truncate(count);

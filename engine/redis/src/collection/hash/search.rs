@@ -12,7 +12,7 @@ use trilith_store::abort::Abort;
 use super::Hash;
 use crate::collection::map::Layout;
 use crate::collection::table::Table;
-use crate::collection::{Chunks, Corrupt, Pager, Transient};
+use crate::collection::{Chunks, Corrupt, Pager, TransientChunks};
 
 const FIELDS_PER_STEP: usize = 256;
 /// The memory limit for a list of field names.
@@ -116,7 +116,7 @@ impl Hash {
         if (names.len() as u64) < self.persistent_len() {
             return Ok(None);
         }
-        let names = self.filter_persistent(&Transient(chunks), names)?;
+        let names = self.filter_persistent(&TransientChunks(chunks), names)?;
         let is_complete = names.len() as u64 == self.persistent_len();
         Ok(is_complete.then(|| PersistentFields::Listed(names.into())))
     }

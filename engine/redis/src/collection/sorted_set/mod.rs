@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 
 use super::buffer::at_most_one;
 use super::map::{Layout, Map, find};
-use super::overflow::Contents;
+use super::overflow::EntryCollector;
 use super::paging::relative_range;
 use super::run::{Part, Run, Span, compare_keys};
 use super::score::Score;
@@ -50,7 +50,7 @@ impl Collection for SortedSet {
         let map = Map::open(context, stored, |rest| {
             Tree::decode(rest).map(|decoded| tree = decoded)
         })?;
-        let has_stale = map.buffer.detached != 0 && map.len() > tree.len();
+        let has_stale = map.buffer.detached_head != 0 && map.len() > tree.len();
         if map.is_large() && map.len() != tree.len() && !has_stale {
             return Err(Corrupt.into());
         }
@@ -156,16 +156,16 @@ impl SortedSet {
         self.map.buffer.estimate_bytes(self, len, contents)
     }
 
-    fn contents(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Contents, Abort> {
+    fn contents(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<EntryCollector, Abort> {
         let Layout::Packed(run) = &self.map.layout else {
             return self.tree.contents(chunks, &self.map.buffer, ranks);
         };
-        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
+        let mut contents = EntryCollector::for_ranks(chunks, &ranks, self.len())?;
         run.visit(ranks, &mut |run, entry| contents.push(run, entry))?;
         Ok(contents)
     }
 
-    fn elements(&self, chunks: &dyn Chunks, contents: Contents) -> Result<Elements, Abort> {
+    fn elements(&self, chunks: &dyn Chunks, contents: EntryCollector) -> Result<Elements, Abort> {
         let pairs = contents.finish(chunks, &self.map.buffer)?;
         if let Layout::Packed(_) = self.map.layout {
             return decode_scores(pairs);

@@ -178,7 +178,7 @@ impl SortedSet {
 
     #[inline]
     pub(super) fn has_stale_entries(&self) -> bool {
-        self.map.buffer.detached != 0
+        self.map.buffer.detached_head != 0
     }
 
     /// Returns the table's `score` for `member`, or `None` if that entry is stale.

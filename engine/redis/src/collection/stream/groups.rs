@@ -78,12 +78,12 @@ impl Stream {
     /// The position of a group after it has read `id`, the first entry after `position`.
     pub fn advance(&self, position: Position, id: Id) -> Position {
         let has_skipped = match self.is_legacy() {
-            true => self.has_gaps_from(id),
-            false => position.last_id < self.first_id || self.has_gaps_from(position.last_id),
+            true => self.has_tombstones_from(id),
+            false => position.last_id < self.first_id || self.has_tombstones_from(position.last_id),
         };
         let entries_read = match position.entries_read {
             Some(read) if !has_skipped => Some(read.saturating_add(1)),
-            _ => self.added_up_to(id),
+            _ => self.entries_added_through(id),
         };
         Position {
             last_id: id,
@@ -97,21 +97,22 @@ impl Stream {
             return self.len().try_into().ok();
         }
         let read = match position.entries_read {
-            Some(read) if !self.has_gaps_from(position.last_id) => read,
-            _ => self.added_up_to(position.last_id)?,
+            Some(read) if !self.has_tombstones_from(position.last_id) => read,
+            _ => self.entries_added_through(position.last_id)?,
         };
         Some(self.counters.entries_added.saturating_sub(read))
     }
 
-    fn added_up_to(&self, id: Id) -> Option<i64> {
+    fn entries_added_through(&self, id: Id) -> Option<i64> {
         if id < self.counters.max_deleted_id && !self.is_legacy() {
             return None;
         }
-        self.counters.added_up_to(id, self.first_id, self.len())
+        self.counters
+            .entries_added_through(id, self.first_id, self.len())
     }
 
     /// Whether an entry was deleted at or after `id`, other than from the front.
-    fn has_gaps_from(&self, id: Id) -> bool {
+    fn has_tombstones_from(&self, id: Id) -> bool {
         !self.is_empty() && self.counters.max_deleted_id >= id.max(self.first_id)
     }
 

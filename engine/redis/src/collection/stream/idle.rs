@@ -84,7 +84,7 @@ impl Stream {
         Ok(group.idle.tree.rank(chunks, &self.buffer, &key)?.0)
     }
 
-    /// Indexes one increment of pending entries, and continues as long as all of them will be claimed.
+    /// Indexes the next `INCREMENT_ENTRIES` pending entries, and repeats as long as all of them will be claimed.
     fn extend_index(
         &mut self,
         chunks: &dyn Chunks,

@@ -27,13 +27,13 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-pub use crate::archive::rdb::stream::{Activity, Counters, Delivery, Entry, Id, Position};
+pub use crate::archive::rdb::stream::{ConsumerTimes, Counters, Delivery, Entry, Id, Position};
 pub use dump::Dump;
 pub use records::{Consumer, Group, PendingEntry};
 
 use super::buffer::Buffer;
 use super::deque::Deque;
-use super::overflow::Contents;
+use super::overflow::EntryCollector;
 use super::paging::relative_range;
 use super::tree::Tree;
 use super::{
@@ -134,7 +134,7 @@ impl Stream {
         self.decode(chunks, self.entries.contents(chunks, &self.buffer, ranks)?)
     }
 
-    fn decode(&self, chunks: &dyn Chunks, contents: Contents) -> Result<Vec<Entry>, Abort> {
+    fn decode(&self, chunks: &dyn Chunks, contents: EntryCollector) -> Result<Vec<Entry>, Abort> {
         let pairs = contents.finish(chunks, &self.buffer)?;
         let decode = |key: &Bytes, value: &Bytes| records::decode_entry(chunks, key, value);
         records::decode_all(chunks, pairs, decode)

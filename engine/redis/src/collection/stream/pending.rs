@@ -9,7 +9,7 @@ use super::super::{Chunks, Corrupt};
 use super::commands::xgroup;
 use super::records::{decode_all, decode_key};
 use super::{
-    Activity, Consumer, Delivery, Group, Id, PendingEntry, Stream, commands, keys_of, ranks_of,
+    Consumer, ConsumerTimes, Delivery, Group, Id, PendingEntry, Stream, commands, keys_of, ranks_of,
 };
 use trilith_store::abort::Abort;
 
@@ -81,7 +81,7 @@ impl Stream {
         chunks: &dyn Chunks,
         group: &mut Group,
         name: &Bytes,
-        mut activity: Activity,
+        mut activity: ConsumerTimes,
         deliveries: &[Delivery],
     ) -> Result<bool, Abort> {
         let ids: Vec<Id> = deliveries.iter().map(|delivery| delivery.id).collect();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::idle::IdleIndex;
-use super::{Activity, Counters, Delivery, Entry, Id, Position};
+use super::{ConsumerTimes, Counters, Delivery, Entry, Id, Position};
 use crate::collection::tree::Tree;
 use crate::collection::{Chunks, Corrupt, Pairs};
 use trilith_store::abort::Abort;
@@ -32,7 +32,7 @@ pub struct Consumer {
     /// The consumer's name.
     pub name: Bytes,
     /// The consumer's last-seen and last-active times.
-    pub activity: Activity,
+    pub activity: ConsumerTimes,
     pub(super) owned: Tree,
 }
 
@@ -98,7 +98,7 @@ impl Consumer {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(24);
-        let Activity { seen_ms, active_ms } = self.activity;
+        let ConsumerTimes { seen_ms, active_ms } = self.activity;
         put_varint(&mut out, seen_ms);
         self.owned.encode(&mut out);
         if active_ms != Some(seen_ms) {
@@ -116,7 +116,7 @@ impl Consumer {
         };
         Ok(Self {
             name: name.clone(),
-            activity: Activity { seen_ms, active_ms },
+            activity: ConsumerTimes { seen_ms, active_ms },
             owned,
         })
     }

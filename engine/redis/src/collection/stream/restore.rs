@@ -1,7 +1,7 @@
 //! Fills a new stream from the pieces of an RDB value, or from another stream.
 
 use super::{Group, Stream, commands};
-use crate::archive::rdb::stream::{Id, Piece, StandIns};
+use crate::archive::rdb::stream::{DummyEntries, Id, Piece};
 use crate::collection::{Chunks, Collection, Corrupt, End};
 use trilith_store::abort::Abort;
 
@@ -79,8 +79,9 @@ impl Stream {
         while let Some(piece) = self.read_piece(chunks, &mut next, u32::MAX.into())? {
             pieces.push(piece);
         }
-        if copy.buffer.has_stand_ins() {
-            let mut stand_ins = StandIns::new(pieces.iter().flat_map(Piece::pending_ids).collect());
+        if copy.buffer.has_dummy_entries() {
+            let mut stand_ins =
+                DummyEntries::new(pieces.iter().flat_map(Piece::pending_ids).collect());
             pieces.drain(..).for_each(|piece| stand_ins.push(piece));
             stand_ins.finish();
             pieces.extend(std::iter::from_fn(|| stand_ins.pop()));

@@ -38,10 +38,22 @@ impl Records {
             for number in 1..=len {
                 stream.append(chunks, Id::new(number, 0), &[name(0), name(number)])?;
                 stream.create_group(chunks, &name(number), Position::default())?;
-                stream.deliver(chunks, group, &name(number), Activity::at(5, true), &[])?;
+                stream.deliver(
+                    chunks,
+                    group,
+                    &name(number),
+                    ConsumerTimes::at(5, true),
+                    &[],
+                )?;
             }
             let deliveries: Vec<_> = (1..=len).filter(|ms| ms % 3 > 0).map(delivery).collect();
-            stream.deliver(chunks, group, &name(0), Activity::at(5, true), &deliveries)
+            stream.deliver(
+                chunks,
+                group,
+                &name(0),
+                ConsumerTimes::at(5, true),
+                &deliveries,
+            )
         });
         records
     }
@@ -97,7 +109,7 @@ fn delivery(ms: u64) -> Delivery {
 #[test]
 fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
     let mut records = Records::with_len(5000);
-    let (activity, acknowledged) = (Activity::at(6, true), [Id::new(200, 0)]);
+    let (activity, acknowledged) = (ConsumerTimes::at(6, true), [Id::new(200, 0)]);
     let written = [
         records.change(|stream, chunks, _| stream.append(chunks, Id::MAX, &[name(1), name(2)])),
         records.change(|stream, chunks, _| stream.remove(chunks, Id::new(2000, 0))),
@@ -115,7 +127,13 @@ fn removing_everything_frees_every_chunk() {
     let mut records = Records::with_len(500);
     records.change(|stream, chunks, group| {
         let deliveries = [delivery(3), delivery(4)];
-        stream.deliver(chunks, group, &name(7), Activity::at(6, true), &deliveries)?;
+        stream.deliver(
+            chunks,
+            group,
+            &name(7),
+            ConsumerTimes::at(6, true),
+            &deliveries,
+        )?;
         assert_eq!(stream.find_idle(chunks, group, 6, 1)?, [delivery(1)]);
         let consumer = stream.consumer(chunks, group, &name(0))?.unwrap();
         stream.remove_consumer(chunks, group, consumer)?;
@@ -152,7 +170,7 @@ fn batched_deliveries_and_acknowledgements_match_a_model() {
         let owner = name(random.below(2));
         records.change(|stream, chunks, group| {
             if random.coin_flip() {
-                stream.deliver(chunks, group, &owner, Activity::at(5, true), &batch)?;
+                stream.deliver(chunks, group, &owner, ConsumerTimes::at(5, true), &batch)?;
                 owners.extend(ids.iter().map(|&id| (id, owner.clone())));
             } else {
                 let removed = ids.iter().filter_map(|id| owners.remove(id)).count();
@@ -186,7 +204,13 @@ fn legacy_semantics_keep_the_consumer_encoding_and_entries_read() {
         let mut stream = Stream::open(context, records.header.clone().unwrap()).unwrap();
         let mut group = stream.group(&records, &GROUP).unwrap().unwrap();
         stream
-            .deliver(&records, &mut group, &name(1), Activity::at(6, false), &[])
+            .deliver(
+                &records,
+                &mut group,
+                &name(1),
+                ConsumerTimes::at(6, false),
+                &[],
+            )
             .unwrap();
         let consumer = stream.consumer(&records, &group, &name(1)).unwrap();
         assert_eq!(consumer.unwrap().encode().len(), consumer_bytes);

@@ -39,10 +39,10 @@ impl TableBuilder {
             first_chunk: FIRST_BUCKET,
             salt: buffer.seed(),
             len,
-            buckets: buckets.min(len / 2).max(1),
+            bucket_count: buckets.min(len / 2).max(1),
             bucket_bytes: 0,
             max_bucket_len: 0,
-            overflows: false,
+            has_overflow: false,
             skips_long_values: false,
         };
         Self {
@@ -63,7 +63,7 @@ impl TableBuilder {
         while self.bucket != self.table.bucket(hash) {
             self.end_bucket(buffer);
         }
-        self.table.overflows |= key.len().max(value.len()) > max_inline;
+        self.table.has_overflow |= key.len().max(value.len()) > max_inline;
         let key = buffer.new_part(key, max_inline, &hash.to_le_bytes());
         let value = buffer.new_part(value, max_inline, &[]);
         let end = self.run.end(End::Back);

@@ -35,12 +35,12 @@ pub(super) struct Table {
     first_chunk: u64,
     salt: u64,
     len: u64,
-    buckets: u64,
+    bucket_count: u64,
     bucket_bytes: u64,
     /// An upper bound on the number of entries in any bucket.
     max_bucket_len: u64,
     /// Whether any key or value has ever needed an overflow chunk.
-    overflows: bool,
+    has_overflow: bool,
     /// Whether scans skip values in overflow chunks, returning them empty. Not persisted.
     skips_long_values: bool,
 }
@@ -70,7 +70,7 @@ impl Table {
 
     /// Removes the buckets of an empty table.
     pub(super) fn destroy(self, chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<(), Abort> {
-        for bucket in 0..self.buckets {
+        for bucket in 0..self.bucket_count {
             let size = self.read(chunks, buffer, bucket)?.size();
             buffer.remove(self.first_chunk + bucket, size);
         }
@@ -82,10 +82,10 @@ impl Table {
             first_chunk,
             salt,
             len: 0,
-            buckets: 1,
+            bucket_count: 1,
             bucket_bytes: 0,
             max_bucket_len: 0,
-            overflows: false,
+            has_overflow: false,
             skips_long_values: false,
         };
         table.write(buffer, 0, 0, Run::from_pairs(&[]));
@@ -97,23 +97,23 @@ impl Table {
             first_chunk: FIRST_BUCKET,
             salt: decoder.u64().ok_or(Corrupt)?,
             len: read_count(decoder)?,
-            buckets: read_count(decoder)?,
+            bucket_count: read_count(decoder)?,
             bucket_bytes: read_count(decoder)?,
             max_bucket_len: read_count(decoder)?,
-            overflows: decoder.u8().ok_or(Corrupt)? != 0,
+            has_overflow: decoder.u8().ok_or(Corrupt)? != 0,
             skips_long_values: false,
         };
-        let is_valid = (1..=MAX_BUCKETS).contains(&table.buckets);
+        let is_valid = (1..=MAX_BUCKETS).contains(&table.bucket_count);
         is_valid.then_some(table).ok_or(Corrupt)
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.salt.to_le_bytes());
         put_varint(out, self.len);
-        put_varint(out, self.buckets);
+        put_varint(out, self.bucket_count);
         put_varint(out, self.bucket_bytes);
         put_varint(out, self.max_bucket_len);
-        out.push(self.overflows.into());
+        out.push(self.has_overflow.into());
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -133,8 +133,8 @@ impl Table {
 
     /// The mask that selects the bucket of `hash`. It has one more bit if the bucket has been split in the current round.
     fn mask(&self, hash: u64) -> u64 {
-        let round = 1 << self.buckets.ilog2();
-        match (hash & (round - 1)) + round < self.buckets {
+        let round = 1 << self.bucket_count.ilog2();
+        match (hash & (round - 1)) + round < self.bucket_count {
             true => 2 * round - 1,
             false => round - 1,
         }
@@ -218,7 +218,7 @@ impl Table {
         hashes: &[u64],
     ) -> Result<(), Abort> {
         self.prefetch_buckets(chunks, buffer, hashes.iter().map(|&hash| self.bucket(hash)))?;
-        if !self.overflows {
+        if !self.has_overflow {
             return Ok(());
         }
         let mut overflow_chunks = Vec::new();
@@ -275,7 +275,7 @@ impl Table {
                 run.splice(run.end(End::Back), &[(new_key.part(), new_value.part())])
             }
         };
-        self.overflows |= key.len().max(value.len()) > max_inline;
+        self.has_overflow |= key.len().max(value.len()) > max_inline;
         self.write(buffer, self.bucket(hash), run.size(), changed);
         self.resize(chunks, buffer)?;
         Ok(before)

@@ -18,11 +18,11 @@ impl Table {
     pub(super) fn resize(&mut self, chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<(), Abort> {
         let mean_bytes = buffer.limits().chunk_bytes as u64 / 4;
         for _ in 0..MAX_RESIZES_PER_WRITE {
-            let capacity = self.buckets.saturating_mul(mean_bytes);
-            if self.bucket_bytes > capacity && self.len > 2 * self.buckets {
+            let capacity = self.bucket_count.saturating_mul(mean_bytes);
+            if self.bucket_bytes > capacity && self.len > 2 * self.bucket_count {
                 self.split(chunks, buffer)?;
-            } else if self.buckets > 1
-                && (self.bucket_bytes < capacity / 3 || self.len < self.buckets)
+            } else if self.bucket_count > 1
+                && (self.bucket_bytes < capacity / 3 || self.len < self.bucket_count)
             {
                 self.merge(chunks, buffer)?;
             } else {
@@ -33,10 +33,10 @@ impl Table {
     }
 
     fn split(&mut self, chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<(), Abort> {
-        let new = self.buckets;
+        let new = self.bucket_count;
         let upcoming = (new..2 * new).map(parent);
         let run = self.read_ahead(chunks, buffer, parent(new), upcoming)?;
-        self.buckets += 1;
+        self.bucket_count += 1;
         let (mut kept, mut moved) = (Vec::with_capacity(run.len()), Vec::with_capacity(run.len()));
         for entry in run.entries() {
             let entry = entry?;
@@ -51,11 +51,11 @@ impl Table {
     }
 
     fn merge(&mut self, chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<(), Abort> {
-        let last = self.buckets - 1;
+        let last = self.bucket_count - 1;
         let upcoming = (1..=last).rev().flat_map(|bucket| [bucket, parent(bucket)]);
         let moved = self.read_ahead(chunks, buffer, last, upcoming.clone())?;
         let kept = self.read_ahead(chunks, buffer, parent(last), upcoming)?;
-        self.buckets = last;
+        self.bucket_count = last;
         self.bucket_bytes = self.bucket_bytes.saturating_sub(moved.size() as u64);
         buffer.remove(self.first_chunk + last, moved.size());
         self.write(buffer, parent(last), kept.size(), kept.concat(&moved));
@@ -73,7 +73,11 @@ impl Table {
     ) -> Result<Run, Abort> {
         let run = self.read(chunks, buffer, bucket);
         if let Err(Abort::CacheMiss(_)) = run {
-            self.prefetch_buckets(chunks, buffer, upcoming.take(8 + buffer.changed_chunks()))?;
+            self.prefetch_buckets(
+                chunks,
+                buffer,
+                upcoming.take(8 + buffer.changed_chunk_count()),
+            )?;
         }
         run
     }

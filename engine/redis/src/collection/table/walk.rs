@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Table, find};
 use crate::collection::buffer::Buffer;
-use crate::collection::overflow::Contents;
+use crate::collection::overflow::EntryCollector;
 use crate::collection::{Chunks, Corrupt, End, Pager, Pairs, Sampling};
 use trilith_store::abort::Abort;
 use trilith_store::random::Random;
@@ -22,7 +22,7 @@ impl Table {
     /// The number of buckets expected to contain about `entries` entries.
     fn buckets_for(&self, entries: u64) -> u64 {
         entries
-            .saturating_mul(self.buckets)
+            .saturating_mul(self.bucket_count)
             .div_ceil(self.len.max(1))
             .clamp(1, MAX_PREFETCH_BUCKETS)
     }
@@ -46,7 +46,7 @@ impl Table {
                 break;
             }
         }
-        let mut contents = Contents::for_len(chunks, 0)?;
+        let mut contents = EntryCollector::for_len(chunks, 0)?;
         self.collect(chunks, buffer, buckets.iter().copied(), &mut contents)?;
         Ok((cursor, self.finish(chunks, buffer, contents)?))
     }
@@ -59,11 +59,11 @@ impl Table {
         pager: &mut Pager,
         len: u64,
     ) -> Result<Pairs, Abort> {
-        let mut contents = Contents::for_len(chunks, 0)?;
+        let mut contents = EntryCollector::for_len(chunks, 0)?;
         let mut next = pager.bucket;
-        while next < self.buckets && (contents.len() as u64) < len {
+        while next < self.bucket_count && (contents.len() as u64) < len {
             let count = self.buckets_for(len - contents.len() as u64);
-            let end = self.buckets.min(next + count);
+            let end = self.bucket_count.min(next + count);
             self.collect(chunks, buffer, next..end, &mut contents)?;
             next = end;
         }
@@ -100,13 +100,14 @@ impl Table {
             let all = self.page(chunks, buffer, &mut Pager::default(), u64::MAX)?;
             return sampling.sample(chunks, all, random, count);
         }
-        let mut contents = Contents::for_len(chunks, count as u64)?;
+        let mut contents = EntryCollector::for_len(chunks, count as u64)?;
         let mut seen = BTreeSet::new();
         let mut empty_rounds = 0;
         while contents.len() < count {
             let missing = (count - contents.len()) as u64;
             let round = 0..self.buckets_for(missing.saturating_mul(self.max_bucket_len));
-            let draw = |_| [self.buckets, self.max_bucket_len].map(|bound| random.below(bound));
+            let draw =
+                |_| [self.bucket_count, self.max_bucket_len].map(|bound| random.below(bound));
             let draws: Vec<_> = round.map(draw).collect();
             self.prefetch_buckets(chunks, buffer, draws.iter().map(|&[bucket, _]| bucket))?;
             empty_rounds += 1;
@@ -135,9 +136,9 @@ impl Table {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         keys: &[Bytes],
-    ) -> Result<Contents, Abort> {
+    ) -> Result<EntryCollector, Abort> {
         self.prefetch_keys(chunks, buffer, keys)?;
-        let mut contents = Contents::for_len(chunks, keys.len() as u64)?;
+        let mut contents = EntryCollector::for_len(chunks, keys.len() as u64)?;
         for key in keys {
             let (hash, run) = self.lookup(chunks, buffer, key)?;
             contents.push(&run, find(chunks, buffer, &run, key, hash)?.ok_or(Corrupt)?)?;
@@ -149,7 +150,7 @@ impl Table {
         &self,
         chunks: &dyn Chunks,
         buffer: &Buffer,
-        contents: Contents,
+        contents: EntryCollector,
     ) -> Result<Pairs, Abort> {
         match self.skips_long_values {
             true => contents.without_long_values().finish(chunks, buffer),
@@ -162,7 +163,7 @@ impl Table {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         buckets: impl Iterator<Item = u64> + Clone,
-        contents: &mut Contents,
+        contents: &mut EntryCollector,
     ) -> Result<(), Abort> {
         self.prefetch_buckets(chunks, buffer, buckets.clone())?;
         for bucket in buckets {

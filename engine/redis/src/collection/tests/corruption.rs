@@ -20,7 +20,10 @@ fn assert_survives_corruption<C: Collection + Clone, T>(
 ) {
     let mut random = Random::new(4);
     let mut errors = 0;
-    for intact in [filled(TINY, 40, add), filled(Limits::default(), 12, add)] {
+    for intact in [
+        build_collection(TINY, 40, add),
+        build_collection(Limits::default(), 12, add),
+    ] {
         for _ in 0..1000 {
             let mut key = intact.clone();
             let at = random.index(key.disk.chunks.len() * 3 / 2);

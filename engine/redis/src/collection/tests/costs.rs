@@ -37,13 +37,23 @@ fn assert_writes<C: Collection, T>(
 fn a_write_changes_few_bytes() {
     let hset = |hash: &mut Hash, disk: &dyn Chunks, at| hash.insert(disk, &name(at), b"value");
     let limits = Limits::default();
-    assert_writes("HSET", &mut filled(limits, LEN, hset), (450, 2.3), hset);
-    assert_writes("ZADD", &mut filled(limits, LEN, zadd), (1700, 6.5), zadd);
+    assert_writes(
+        "HSET",
+        &mut build_collection(limits, LEN, hset),
+        (450, 2.3),
+        hset,
+    );
+    assert_writes(
+        "ZADD",
+        &mut build_collection(limits, LEN, zadd),
+        (1700, 6.5),
+        zadd,
+    );
 }
 
 #[test]
 fn a_score_update_rewrites_no_chunk_above_the_common_ancestor() {
-    let mut key = filled(Limits::default(), LEN, zadd);
+    let mut key = build_collection(Limits::default(), LEN, zadd);
     // The header, a bucket and a leaf.
     assert_writes("ZINCRBY", &mut key, (1000, 3.05), |set, disk, number| {
         set.insert(disk, &name(number - LEN), score(number - LEN) + 1.0)
@@ -79,14 +89,14 @@ fn queue_write_cost_stays_bounded_over_time() {
 
 #[test]
 fn a_hash_that_has_shrunk_has_few_buckets() {
-    let mut key = filled(Limits::default(), 5000, add_field);
+    let mut key = build_collection(Limits::default(), 5000, add_field);
     key.run_each(1..5000, |hash, disk, at| hash.remove(disk, &element(at)));
     assert_eq!(key.disk.chunks.len(), 1);
 }
 
 #[test]
 fn large_commands_on_uncached_chunks_have_few_cache_misses() {
-    let mut key = filled(Limits::default(), LEN, add_scored);
+    let mut key = build_collection(Limits::default(), LEN, add_scored);
     key.evict();
     key.run(|set, disk| {
         let mut writes = (0..300).map(|number| (name(number), number as f64 * 3000.5));
@@ -120,7 +130,7 @@ fn run_unpruned<T>(
 
 #[test]
 fn long_members_are_pruned_incrementally_and_small_pops_add_no_backlog() {
-    let mut key = filled(Limits::default(), 11, |set: &mut SortedSet, disk, at| {
+    let mut key = build_collection(Limits::default(), 11, |set: &mut SortedSet, disk, at| {
         set.insert(disk, &long_element(at), at as f64)
     });
     run_unpruned(&mut key, |set, disk| set.remove_range(disk, 0..10));
@@ -142,10 +152,10 @@ fn long_members_are_pruned_incrementally_and_small_pops_add_no_backlog() {
 #[test]
 fn a_trim_does_not_rewrite_the_long_elements_that_it_keeps() {
     let element = |at| if at < 2 { long_element(at) } else { name(at) };
-    let mut set = filled(Limits::default(), 2000, |set: &mut SortedSet, disk, at| {
+    let mut set = build_collection(Limits::default(), 2000, |set: &mut SortedSet, disk, at| {
         set.insert(disk, &element(at), at as f64)
     });
-    let mut list = filled(Limits::default(), 2000, |list: &mut List, disk, number| {
+    let mut list = build_collection(Limits::default(), 2000, |list: &mut List, disk, number| {
         list.push(disk, End::Back, &element(number))
     });
     (set.written_bytes, list.written_bytes) = (0, 0);

@@ -21,13 +21,13 @@ const TINY: Limits = Limits {
 };
 
 #[derive(Clone, Default)]
-struct Disk {
+struct MemoryChunks {
     chunks: BTreeMap<u64, Bytes>,
     /// The cached chunks; `None` if all are cached.
     loaded: Option<BTreeSet<u64>>,
 }
 
-impl Chunks for Disk {
+impl Chunks for MemoryChunks {
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         self.prefetch(&[key])?;
         Ok(Some(self.chunks[&key.chunk].clone()))
@@ -56,7 +56,7 @@ impl Chunks for Disk {
 struct TestKey<C> {
     context: Context,
     record: Option<StoredValue>,
-    disk: Disk,
+    disk: MemoryChunks,
     last_id: u64,
     cache_misses: usize,
     written_bytes: usize,
@@ -74,7 +74,7 @@ impl<C: Collection> TestKey<C> {
                 ..Context::default()
             },
             record: None,
-            disk: Disk::default(),
+            disk: MemoryChunks::default(),
             last_id: 0,
             cache_misses: 0,
             written_bytes: 0,
@@ -204,7 +204,7 @@ fn element(number: u64) -> Bytes {
 }
 
 /// Builds a collection by calling `add` for each number below `len`.
-fn filled<C: Collection, T>(
+fn build_collection<C: Collection, T>(
     limits: Limits,
     len: u64,
     add: impl Fn(&mut C, &dyn Chunks, u64) -> Result<T, Abort>,

@@ -277,8 +277,8 @@ fn a_deep_tree_and_a_deque_share_a_buffer() {
     assert_eq!(contents.finish(chunks, buffer).unwrap(), model);
     tree.remove_range(chunks, buffer, 0..OPERATIONS).unwrap();
     deque.remove_range(chunks, buffer, 0..OPERATIONS).unwrap();
-    while buffer.detached != 0 {
+    while buffer.detached_head != 0 {
         Tree::prune(chunks, buffer).unwrap();
     }
-    assert_eq!((buffer.chunk_bytes(), buffer.changed_chunks()), (0, 0));
+    assert_eq!((buffer.chunk_bytes(), buffer.changed_chunk_count()), (0, 0));
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_scan_misses_nothing_while_the_table_grows_and_shrinks() {
-    let mut key = filled(TINY, 100, add_member);
+    let mut key = build_collection(TINY, 100, add_member);
     let mut random = Random::new(2);
     let (mut seen, mut cursor, mut len) = (BTreeSet::new(), 0, 100);
     loop {
@@ -24,7 +24,7 @@ fn a_scan_misses_nothing_while_the_table_grows_and_shrinks() {
 
 #[test]
 fn paging_returns_each_element_once_despite_cache_misses() {
-    let mut key = filled(TINY, 2500, add_member);
+    let mut key = build_collection(TINY, 2500, add_member);
     key.evict();
     let mut pager = Pager::default();
     let pages = [(); 4].map(|()| key.run(|set, disk| set.page(disk, &mut pager)));
@@ -32,7 +32,7 @@ fn paging_returns_each_element_once_despite_cache_misses() {
     assert_eq!(pages.concat().len(), 2500);
     assert_eq!(BTreeSet::from_iter(pages.concat()).len(), 2500);
 
-    let mut key = filled(TINY, 2500, push_back);
+    let mut key = build_collection(TINY, 2500, push_back);
     key.evict();
     let mut ranks = 7..u64::MAX;
     let pages = (0..4).flat_map(|_| key.run(|list, disk| list.page(disk, &mut ranks, End::Back)));
@@ -48,7 +48,7 @@ fn random_sampling_is_uniform() {
         (Limits::default(), 1, Sampling::Distinct),
         (Limits::default(), 100, Sampling::Repeating),
     ] {
-        let (mut key, mut random) = (filled(limits, 50, add_member), Random::new(3));
+        let (mut key, mut random) = (build_collection(limits, 50, add_member), Random::new(3));
         let mut counts = BTreeMap::<Bytes, f64>::new();
         for _ in 0..10_000 / count {
             let picked = key.run(|set, disk| set.random(disk, &mut random, count, sampling));
@@ -69,12 +69,12 @@ fn random_sampling_is_uniform() {
 fn small_collections_are_ordered_as_in_redis() {
     let numbers = ["10", "-3", "9", "0", "-20", "-3"];
     for limits in [TINY, Limits::default()] {
-        let mut key = filled(limits, 6, |set: &mut Set, disk, at| {
+        let mut key = build_collection(limits, 6, |set: &mut Set, disk, at| {
             set.insert(disk, numbers[at as usize].as_bytes())
         });
         let members = key.run(|set, disk| set.all(disk));
         assert_eq!(members, ["-20", "-3", "0", "9", "10"]);
-        let mut key = filled(limits, 6, |set: &mut SortedSet, disk, at| {
+        let mut key = build_collection(limits, 6, |set: &mut SortedSet, disk, at| {
             set.insert(disk, numbers[at as usize].as_bytes(), 1.0)
         });
         for (bound, or_equal, below) in [
@@ -88,7 +88,7 @@ fn small_collections_are_ordered_as_in_redis() {
             assert_eq!(count, below);
         }
     }
-    let mut key = filled(Limits::default(), 6, |hash: &mut Hash, disk, at| {
+    let mut key = build_collection(Limits::default(), 6, |hash: &mut Hash, disk, at| {
         hash.insert(disk, numbers[at as usize].as_bytes(), b"")
     });
     let pairs = key.run(|hash, disk| hash.all(disk));
@@ -98,7 +98,7 @@ fn small_collections_are_ordered_as_in_redis() {
 #[test]
 fn lexical_bounds_work_when_members_ascend_with_their_scores() {
     for limits in [TINY, Limits::default()] {
-        let mut key = filled(limits, 50, |set: &mut SortedSet, disk, at| {
+        let mut key = build_collection(limits, 50, |set: &mut SortedSet, disk, at| {
             set.insert(disk, &[at as u8], (at / 3) as f64)
         });
         for (bound, or_equal) in (0..52).flat_map(|bound| [(bound, false), (bound, true)]) {

@@ -27,8 +27,8 @@ struct DetachedList {
 
 impl DetachedList {
     fn pop(chunks: &dyn Chunks, buffer: &mut Buffer) -> Result<Self, Abort> {
-        let bytes = buffer.read(chunks, buffer.detached)?;
-        buffer.remove(buffer.detached, bytes.len());
+        let bytes = buffer.read(chunks, buffer.detached_head)?;
+        buffer.remove(buffer.detached_head, bytes.len());
         let mut decoder = Decoder::new(&bytes);
         let (next, mut trees) = (decoder.varint().ok_or(Corrupt)?, Vec::new());
         while !decoder.is_empty() {
@@ -38,12 +38,12 @@ impl DetachedList {
     }
 
     fn push(self, buffer: &mut Buffer) {
-        buffer.detached = self.next;
+        buffer.detached_head = self.next;
         if !self.trees.is_empty() {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, self.next);
             self.trees.iter().for_each(|tree| tree.encode(&mut bytes));
-            buffer.detached = buffer.add(bytes.into());
+            buffer.detached_head = buffer.add(bytes.into());
         }
     }
 }
@@ -76,7 +76,7 @@ impl Tree {
         while remaining > 0 {
             let path = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
             let leaf = path.leaf;
-            let span = leaf.run.span(ranks.start - path.before, remaining)?;
+            let span = leaf.run.span(ranks.start - path.first_rank, remaining)?;
             if span.len == 0 {
                 return Err(Corrupt.into());
             }
@@ -87,7 +87,7 @@ impl Tree {
             self.propagate(chunks, buffer, path.inner, update, -(len as i64), None)?;
             remaining -= len;
         }
-        let next = buffer.detached;
+        let next = buffer.detached_head;
         DetachedList { next, trees }.push(buffer);
         Ok(())
     }
@@ -100,9 +100,9 @@ impl Tree {
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Abort> {
         let first = self.descend(chunks, buffer, Target::Rank(ranks.start))?;
-        let start = match first.before == ranks.start {
+        let start = match first.first_rank == ranks.start {
             true => ranks.start,
-            false => first.before + first.leaf.child.len,
+            false => first.first_rank + first.leaf.child.len,
         };
         let (mut end, mut trees) = (start, Vec::new());
         while end < ranks.end {
@@ -115,7 +115,7 @@ impl Tree {
             self.propagate(chunks, buffer, path, ChildUpdate::Removed, delta, None)?;
             end += tree.len();
         }
-        let next = buffer.detached;
+        let next = buffer.detached_head;
         DetachedList { next, trees }.push(buffer);
         Ok(start..end)
     }
@@ -164,7 +164,7 @@ impl Tree {
         for remaining in (1..=max_chunks).rev() {
             // Continue with the next list in the chain; otherwise frequent small removals would outrun the pruning.
             if detached.trees.is_empty() && detached.next != 0 {
-                buffer.detached = detached.next;
+                buffer.detached_head = detached.next;
                 detached = DetachedList::pop(chunks, buffer)?;
             }
             let upcoming = detached.trees.iter().rev().take(remaining);

@@ -20,7 +20,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::buffer::{Buffer, read_count};
-use super::overflow::Contents;
+use super::overflow::EntryCollector;
 use super::paging::relative_range;
 use super::run::{Entry, Part, Run, Span, Visitor, compare_keys};
 use super::{Chunks, Corrupt, End, Pairs};
@@ -103,7 +103,7 @@ struct Path {
     inner: Vec<(LoadedChunk, Span)>,
     leaf: LoadedChunk,
     /// The number of entries in the leaves before this one; 0 for [`Target::Key`] and [`Target::Last`].
-    before: u64,
+    first_rank: u64,
 }
 
 impl Path {
@@ -147,22 +147,22 @@ impl Tree {
         target: Target<'_>,
     ) -> Result<Path, Abort> {
         let mut inner = Vec::with_capacity(self.height as usize);
-        let (mut child, mut before) = (self.root, 0);
+        let (mut child, mut first_rank) = (self.root, 0);
         for _ in 0..self.height {
             let run = buffer.read_run(chunks, child.chunk)?;
-            let entry = choose_child(chunks, buffer, &run, target, &mut before)?;
+            let entry = choose_child(chunks, buffer, &run, target, &mut first_rank)?;
             let (next, span) = (Child::from_entry(&entry)?, entry.span);
             inner.push((LoadedChunk { child, run }, span));
             child = next;
         }
         let run = child.read_leaf(chunks, buffer)?;
-        if before.saturating_add(child.len) > self.len() {
+        if first_rank.saturating_add(child.len) > self.len() {
             return Err(Corrupt.into());
         }
         Ok(Path {
             inner,
             leaf: LoadedChunk { child, run },
-            before,
+            first_rank,
         })
     }
 
@@ -208,7 +208,7 @@ impl Tree {
         }
         let path = self.descend(chunks, buffer, Target::RankedKey(key))?;
         let span = search(chunks, buffer, &path.leaf.run, key)?;
-        Ok((path.before + span.index as u64, span.len == 1))
+        Ok((path.first_rank + span.index as u64, span.len == 1))
     }
 
     /// Prefetches the paths to `keys`, with one cache miss per level.
@@ -302,8 +302,8 @@ impl Tree {
         chunks: &dyn Chunks,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Contents, Abort> {
-        let mut contents = Contents::for_ranks(chunks, &ranks, self.len())?;
+    ) -> Result<EntryCollector, Abort> {
+        let mut contents = EntryCollector::for_ranks(chunks, &ranks, self.len())?;
         self.visit(chunks, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;

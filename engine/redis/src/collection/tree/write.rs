@@ -98,7 +98,10 @@ impl Tree {
         pair: Pair<'_>,
     ) -> Result<(), Abort> {
         let path = self.descend(chunks, buffer, Target::Rank(rank))?;
-        let span = path.leaf.run.span(rank - path.before, replaces.into())?;
+        let span = path
+            .leaf
+            .run
+            .span(rank - path.first_rank, replaces.into())?;
         self.splice(chunks, buffer, path, span, &[pair])
     }
 
@@ -117,7 +120,7 @@ impl Tree {
         while !remaining.is_empty() {
             let path = self.descend(chunks, buffer, Target::Rank(remaining.start))?;
             let len = remaining.end - remaining.start;
-            let span = path.leaf.run.span(remaining.start - path.before, len)?;
+            let span = path.leaf.run.span(remaining.start - path.first_rank, len)?;
             if span.len == 0 {
                 return Err(Corrupt.into());
             }

@@ -9,7 +9,7 @@ mod wait;
 use super::Reply;
 use super::number::long_double::LongDouble;
 
-pub use source::Source;
+pub use source::WaitSource;
 pub use wait::BlockingCommand;
 
 /// Parses a timeout in seconds, and rounds it up to milliseconds. 0 means no timeout.

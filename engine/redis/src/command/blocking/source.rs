@@ -9,7 +9,7 @@ use crate::command::{Command, Parsed, Reply, parse};
 
 /// The kind of elements that a blocked client waits for in a key. Clients with the same source compete for them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Source {
+pub enum WaitSource {
     /// The elements of a list. This is the default, and sorts first.
     #[default]
     List,
@@ -23,7 +23,7 @@ pub enum Source {
     Claim(Bytes, u64),
 }
 
-impl Source {
+impl WaitSource {
     /// Whether elements can become available over time, without a write to the key.
     pub fn depends_on_time(&self) -> bool {
         matches!(self, Self::Claim(..))
@@ -67,12 +67,12 @@ impl Source {
             (Self::List | Self::SortedSet, [Reply::Int(len)]) => Some(*len),
             (Self::List | Self::SortedSet, [reply]) if *reply == Reply::WRONG_TYPE => Some(0),
             (Self::Group(name), [Reply::Array(groups), Reply::Array(last)]) => {
-                undelivered(name, groups, last.first())
+                undelivered_count(name, groups, last.first())
             }
             (
                 Self::Claim(name, _),
                 [Reply::Array(groups), Reply::Array(last), Reply::Int(idle)],
-            ) => undelivered(name, groups, last.first()).map(|new| new.saturating_add(*idle)),
+            ) => undelivered_count(name, groups, last.first()).map(|new| new.saturating_add(*idle)),
             _ => None,
         };
         let elements = elements.and_then(|elements| usize::try_from(elements).ok());
@@ -82,7 +82,7 @@ impl Source {
 
 /// An estimate of the entries that a group has yet to deliver; 0 only if there are none. `None` if the group does not
 /// exist.
-fn undelivered(name: &Bytes, groups: &[Reply], last_entry: Option<&Reply>) -> Option<i64> {
+fn undelivered_count(name: &Bytes, groups: &[Reply], last_entry: Option<&Reply>) -> Option<i64> {
     let name = Reply::Bulk(name.clone());
     let group = groups
         .iter()

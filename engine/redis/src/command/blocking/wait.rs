@@ -5,20 +5,20 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::parse_timeout;
-use super::source::{Source, field, read_command};
+use super::source::{WaitSource, field, read_command};
 use crate::command::{Call, Command, Flag, Reply, parse_integer};
 
 /// A command that blocks its client until one of its keys has data.
 #[derive(Debug)]
 pub struct BlockingCommand {
     pub database: u8,
-    pub source: Source,
+    pub source: WaitSource,
     /// 0 means no timeout.
     pub timeout_ms: u64,
     call: Call,
     layout: ArgLayout,
     /// The argument positions of the keys to block on.
-    keys: Range<usize>,
+    key_positions: Range<usize>,
 }
 
 /// The order of a command's arguments.
@@ -56,16 +56,16 @@ impl BlockingCommand {
     pub fn from_command(command: &Command) -> Option<Self> {
         let (database, call) = blocking_call(command)?;
         let (layout, source) = match call.name() {
-            "blpop" | "brpop" => (ArgLayout::Pop, Source::List),
-            "bzpopmin" | "bzpopmax" => (ArgLayout::Pop, Source::SortedSet),
-            "blmpop" => (ArgLayout::MultiPop, Source::List),
-            "bzmpop" => (ArgLayout::MultiPop, Source::SortedSet),
-            "blmove" | "brpoplpush" => (ArgLayout::Move, Source::List),
-            "xread" | "xreadgroup" => (ArgLayout::Streams, Source::Stream),
+            "blpop" | "brpop" => (ArgLayout::Pop, WaitSource::List),
+            "bzpopmin" | "bzpopmax" => (ArgLayout::Pop, WaitSource::SortedSet),
+            "blmpop" => (ArgLayout::MultiPop, WaitSource::List),
+            "bzmpop" => (ArgLayout::MultiPop, WaitSource::SortedSet),
+            "blmove" | "brpoplpush" => (ArgLayout::Move, WaitSource::List),
+            "xread" | "xreadgroup" => (ArgLayout::Streams, WaitSource::Stream),
             _ => return None,
         };
         let arguments = call.arguments();
-        let (timeout, keys) = match layout {
+        let (timeout, key_positions) = match layout {
             ArgLayout::Pop => (arguments.last()?, 0..arguments.len() - 1),
             ArgLayout::MultiPop => (arguments.first()?, 2..2 + command.keys().count()),
             ArgLayout::Move => (arguments.last()?, 0..1),
@@ -77,20 +77,20 @@ impl BlockingCommand {
             timeout_ms: parse_timeout(timeout).ok()?,
             call: call.clone(),
             layout,
-            keys,
+            key_positions,
         })
     }
 
     fn from_stream_read(database: u8, call: &Call) -> Option<Self> {
         let arguments = call.arguments();
-        let (mut source, mut timeout_ms) = (Source::Stream, None);
+        let (mut source, mut timeout_ms) = (WaitSource::Stream, None);
         let (mut at, mut min_idle_ms) = (0, None);
         loop {
             let (option, value) = (arguments.get(at)?, arguments.get(at + 1)?);
             at += match option.to_ascii_lowercase().as_slice() {
                 b"streams" => break,
                 b"group" => {
-                    source = Source::Group(value.clone());
+                    source = WaitSource::Group(value.clone());
                     3
                 }
                 b"block" => {
@@ -105,8 +105,8 @@ impl BlockingCommand {
                 _ => 1,
             };
         }
-        if let (Source::Group(group), Some(min_idle_ms)) = (&source, min_idle_ms) {
-            source = Source::Claim(group.clone(), min_idle_ms);
+        if let (WaitSource::Group(group), Some(min_idle_ms)) = (&source, min_idle_ms) {
+            source = WaitSource::Claim(group.clone(), min_idle_ms);
         }
         let first = at + 1;
         Some(Self {
@@ -115,13 +115,13 @@ impl BlockingCommand {
             timeout_ms: timeout_ms?,
             call: call.clone(),
             layout: ArgLayout::Streams,
-            keys: first..first + (arguments.len() - first) / 2,
+            key_positions: first..first + (arguments.len() - first) / 2,
         })
     }
 
     /// The keys to block on, in priority order.
     pub fn keys(&self) -> &[Bytes] {
-        &self.call.arguments()[self.keys.clone()]
+        &self.call.arguments()[self.key_positions.clone()]
     }
 
     /// The original command, with all keys.
@@ -132,7 +132,10 @@ impl BlockingCommand {
     /// The command restricted to `key`. The other keys may have changed type meanwhile, which must not unblock the client.
     pub fn command_for(&self, key: &Bytes) -> Command {
         let arguments = self.call.arguments();
-        let (before, mut after) = (&arguments[..self.keys.start], &arguments[self.keys.end..]);
+        let (before, mut after) = (
+            &arguments[..self.key_positions.start],
+            &arguments[self.key_positions.end..],
+        );
         if let ArgLayout::Streams = self.layout {
             let position = self.keys().iter().position(|other| other == key);
             after = position.map_or(after, |position| &after[position..=position]);
@@ -149,21 +152,21 @@ impl BlockingCommand {
     }
 
     /// The keys of an XREAD whose ID is `$`, each with the position of that ID.
-    fn unresolved(&self) -> impl Iterator<Item = (&Bytes, usize)> {
-        let ids = self.keys().iter().zip(self.keys.end..);
-        ids.filter(|&(_, at)| self.source == Source::Stream && self.call.arguments()[at] == "$")
+    fn unresolved_ids(&self) -> impl Iterator<Item = (&Bytes, usize)> {
+        let ids = self.keys().iter().zip(self.key_positions.end..);
+        ids.filter(|&(_, at)| self.source == WaitSource::Stream && self.call.arguments()[at] == "$")
     }
 
     /// The XINFO commands whose replies must be passed to [`Self::resolve_ids`].
     pub fn last_id_queries(&self) -> Vec<Command> {
         let info = |(key, _)| read_command(self.database, &["XINFO", "STREAM"], key, &[]);
-        self.unresolved().filter_map(info).collect()
+        self.unresolved_ids().filter_map(info).collect()
     }
 
     /// Replaces each `$` with the current last ID of its stream.
     pub fn resolve_ids(&mut self, replies: Vec<Reply>) -> Result<(), Reply> {
         let mut arguments = self.call.arguments().to_vec();
-        for ((_, at), reply) in self.unresolved().zip(replies) {
+        for ((_, at), reply) in self.unresolved_ids().zip(replies) {
             arguments[at] = match field(&reply, "last-generated-id") {
                 Some(Reply::Bulk(id)) => id.clone(),
                 _ if reply == Reply::error("ERR no such key") => Bytes::from_static(b"0-0"),
@@ -191,7 +194,7 @@ impl BlockingCommand {
             _ => None,
         };
         match (&self.source, type_name) {
-            (Source::Group(_) | Source::Claim(..), _) => Self::non_null(reply),
+            (WaitSource::Group(_) | WaitSource::Claim(..), _) => Self::non_null(reply),
             // For a move, WRONGTYPE unblocks the client only if the destination has the wrong type.
             (_, None | Some("list" | "none")) if reply == Reply::WRONG_TYPE => None,
             _ => Self::non_null(reply),

@@ -22,7 +22,7 @@ use bytes::Bytes;
 
 use super::payload::EFFECTS;
 use crate::command::keyspace::events;
-use crate::command::{Author, CommandMachine, EntryTally, SEMANTICS_0_3, State};
+use crate::command::{Author, CommandMachine, EntrySummary, SEMANTICS_0_3, State};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::db::Meta;
 use trilith_store::ranges::{Changes, Counts, Machine as _, WriteOp};
@@ -57,34 +57,34 @@ pub fn effect_payloads(
         let payload = payloads.entry(CommandMachine::range_of(key));
         put_write(payload.or_insert_with(new_payload), key, op);
     }
-    for (part, commands) in changes.parts() {
+    for (part, commands) in changes.groups() {
         if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
             put_counts_and_journal(out, part.counts, commands);
         }
     }
-    for &range in state.builds.iter().flat_map(|builds| &builds.linked) {
+    for &range in state.builds.iter().flat_map(|builds| &builds.linked_ranges) {
         if let Some(out) = payloads.get_mut(&u32::from(range)) {
             out.push(PLACEHOLDERS);
         }
     }
-    if state.tally.messages > 0 {
+    if state.summary.message_count > 0 {
         let payload = payloads.entry(state.scope.ranges.start.into());
         let out = payload.or_insert_with(new_payload);
         out.push(MESSAGES);
-        put_varint(out, state.tally.messages as u64);
+        put_varint(out, state.summary.message_count as u64);
     }
     if payloads.is_empty() && events::has_flush(&changes.events) {
         // The flush removed no keys, but tracking clients must still be notified.
         payloads.insert(state.scope.ranges.start.into(), new_payload());
     }
     if let Some(out) = payloads.values_mut().next_back() {
-        let expired = [state.tally.expired, state.tally.expired_fields];
-        if expired != [0, 0] && state.scope.bounds.semantics >= SEMANTICS_0_3 {
+        let expired = [state.summary.expired_keys, state.summary.expired_fields];
+        if expired != [0, 0] && state.scope.params.semantics >= SEMANTICS_0_3 {
             out.push(EXPIRED);
             expired.iter().for_each(|&count| put_varint(out, count));
         }
         out.push(END);
-        put_varint(out, state.tally.due_ms);
+        put_varint(out, state.summary.due_ms);
         put_bytes(out, &events::with_authors(&changes.events, authors));
     }
     let payloads = payloads.into_iter();
@@ -147,8 +147,8 @@ pub(crate) fn decode(
     payload: &Bytes,
     effects: &[u8],
     changes: &mut Changes,
-) -> Option<EntryTally> {
-    let (mut decoder, mut tally) = (Decoder::new(effects), EntryTally::default());
+) -> Option<EntrySummary> {
+    let (mut decoder, mut tally) = (Decoder::new(effects), EntrySummary::default());
     while let Some(kind) = decoder.u8() {
         match kind {
             DELETE => changes.push(decoder.bytes()?, WriteOp::Delete),
@@ -165,7 +165,7 @@ pub(crate) fn decode(
                 WriteOp::DeleteRange(payload.slice_ref(decoder.bytes()?)),
             ),
             COUNTS_AND_JOURNAL => {
-                let counts = &mut changes.part(range, 0).counts;
+                let counts = &mut changes.group(range, 0).counts;
                 *counts = Counts {
                     keys: counts.keys.checked_add(decoder.signed()?)?,
                     with_deadline: counts.with_deadline.checked_add(decoder.signed()?)?,
@@ -177,10 +177,10 @@ pub(crate) fn decode(
                 changes.events.extend_from_slice(decoder.bytes()?);
             }
             EXPIRED => {
-                (tally.expired, tally.expired_fields) = (decoder.varint()?, decoder.varint()?)
+                (tally.expired_keys, tally.expired_fields) = (decoder.varint()?, decoder.varint()?)
             }
             PLACEHOLDERS => changes.has_placeholders = true,
-            MESSAGES => tally.messages = decoder.varint()?.try_into().ok()?,
+            MESSAGES => tally.message_count = decoder.varint()?.try_into().ok()?,
             _ => return None,
         }
     }

@@ -21,8 +21,8 @@ use trilith_store::{Error, ErrorKind, Result};
 /// new version only once every member supports it.
 pub const SEMANTICS: u8 = SEMANTICS_0_3;
 
-/// The first semantics version in which entries have a memory quota, lists have long ends, and extending a deadline leaves
-/// the deadline index unchanged.
+/// The first semantics version in which entries have a memory quota, a list's header holds a larger head and tail, and
+/// extending a deadline leaves the deadline index unchanged.
 pub const METERED_SINCE: u8 = 4;
 
 /// The semantics version of release 0.3.0, shared by all of its changes to how entries are applied.
@@ -132,10 +132,10 @@ impl Command {
                 put_args(out, opcode::EXPIRE, &[&expire.key]);
                 let condition = expire.condition;
                 out.push(
-                    u8::from(condition.absent)
-                        | u8::from(condition.present) << 1
-                        | u8::from(condition.later) << 2
-                        | u8::from(condition.earlier) << 3,
+                    u8::from(condition.if_no_ttl)
+                        | u8::from(condition.if_has_ttl) << 1
+                        | u8::from(condition.if_later) << 2
+                        | u8::from(condition.if_earlier) << 3,
                 );
                 put_deadline(out, expire.deadline);
             }

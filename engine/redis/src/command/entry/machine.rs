@@ -7,15 +7,16 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::encoding::likely_key;
-use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
+use super::payload::{ApplyParams, Payload, Quota, encoded_command, malformed};
 use super::{author, effects};
 use crate::collection::Namespace;
 use crate::command::keyspace::data_size::{DataSize, SizeChange};
 use crate::command::keyspace::events::{self, KeyspaceListener, RecordedEvent};
 use crate::command::keyspace::expiring_hashes::{CountChange, ExpiringHashes};
-use crate::command::keyspace::{DATABASES, census_key, prefetch_hash, split_key};
+use crate::command::keyspace::{DATABASES, prefetch_hash, range_meta_key, split_key};
 use crate::command::{
-    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, Stop, apply, read_set_holds,
+    Command, METERED_SINCE, Pipeline, RangeMeta, Reply, Scope, State, Stop, apply,
+    is_read_set_valid,
 };
 use crate::slot::RANGE_COUNT;
 use trilith_store::abort::Abort;
@@ -27,10 +28,10 @@ use trilith_store::sorted::SortedSet;
 #[derive(Debug, Default)]
 pub struct CommandMachine {
     keys: AtomicI64,
-    with_deadline: AtomicI64,
-    expired: AtomicU64,
+    keys_with_deadline: AtomicI64,
+    expired_keys: AtomicU64,
     expired_fields: AtomicU64,
-    evicted: AtomicU64,
+    evicted_keys: AtomicU64,
     data_size: DataSize,
     expiring_hashes: ExpiringHashes,
     /// A lower bound on the next key expiry. There is no garbage to collect until this time has passed.
@@ -39,7 +40,7 @@ pub struct CommandMachine {
     listeners: [OnceLock<Arc<dyn KeyspaceListener>>; 4],
     /// Whether the next events for the listeners include Pub/Sub messages. Written only by the applying task.
     has_messages: AtomicBool,
-    /// The ranges known during log replay to have [only plain values](Census::has_only_plain_values).
+    /// The ranges known during log replay to have [no chunks or field deadlines](RangeMeta::has_only_plain_values).
     plain_ranges: Mutex<SortedSet<u16>>,
     /// Checks whether this incarnation of this node is the only voter in a configuration.
     is_sole_voter: Option<SoleVoterCheck>,
@@ -50,36 +51,36 @@ pub(crate) type SoleVoterCheck = fn(node: u64, incarnation: u128, configuration:
 
 /// An entry's changes to the machine's counters and in-memory state.
 #[derive(Clone, Debug)]
-pub struct EntryTally {
+pub struct EntrySummary {
     /// The number of expired keys that the entry removed.
-    pub(crate) expired: u64,
+    pub(crate) expired_keys: u64,
     pub(crate) expired_fields: u64,
-    pub(crate) evicted: u32,
+    pub(crate) evicted_keys: u32,
     /// The earliest time at which something that the entry wrote is due for removal.
     pub(crate) due_ms: u64,
     /// The number of Pub/Sub messages among the entry's events.
-    pub(crate) messages: usize,
+    pub(crate) message_count: usize,
     /// Present while the data size is tracked.
     size_change: Option<Box<SizeChange>>,
     /// Present if expiring hashes are counted, and their number may have changed.
     count_change: Option<Box<CountChange>>,
 }
 
-impl Default for EntryTally {
+impl Default for EntrySummary {
     fn default() -> Self {
         Self {
-            expired: 0,
+            expired_keys: 0,
             expired_fields: 0,
-            evicted: 0,
+            evicted_keys: 0,
             due_ms: u64::MAX,
-            messages: 0,
+            message_count: 0,
             size_change: None,
             count_change: None,
         }
     }
 }
 
-impl EntryTally {
+impl EntrySummary {
     pub(crate) fn record_due(&mut self, due_ms: u64) {
         self.due_ms = self.due_ms.min(due_ms);
     }
@@ -114,12 +115,15 @@ impl CommandMachine {
 
     /// The number of keys with a deadline.
     pub fn keys_with_deadline(&self) -> u64 {
-        self.with_deadline.load(Relaxed).try_into().unwrap_or(0)
+        self.keys_with_deadline
+            .load(Relaxed)
+            .try_into()
+            .unwrap_or(0)
     }
 
     /// The number of expired keys that were removed.
-    pub fn expired(&self) -> u64 {
-        self.expired.load(Relaxed)
+    pub fn expired_keys(&self) -> u64 {
+        self.expired_keys.load(Relaxed)
     }
 
     /// The number of expired hash fields that were removed.
@@ -128,8 +132,8 @@ impl CommandMachine {
     }
 
     /// The number of keys that were evicted.
-    pub fn evicted(&self) -> u64 {
-        self.evicted.load(Relaxed)
+    pub fn evicted_keys(&self) -> u64 {
+        self.evicted_keys.load(Relaxed)
     }
 
     /// The logical size of the keys.
@@ -158,15 +162,15 @@ impl CommandMachine {
         self.due_ms.fetch_min(deadline_ms, Relaxed);
     }
 
-    /// Whether a range has [only plain values](Census::has_only_plain_values). Only then may a write be blind: otherwise it
-    /// could leak the chunks or the field deadline index entry of the value that it replaces.
+    /// Whether a range has [no chunks or field deadlines](RangeMeta::has_only_plain_values). Only then may a write be
+    /// blind: otherwise it could leak the chunks or the field deadline index entry of the value that it replaces.
     fn has_only_plain_values(&self, range: u16, base: &impl Records) -> Result<bool, Abort> {
         if self.plain_ranges.lock().contains(&range) {
             return Ok(true);
         }
-        let record = base.get(&census_key(range))?;
-        let census = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?;
-        let is_plain = census.has_only_plain_values();
+        let record = base.get(&range_meta_key(range))?;
+        let range_meta = RangeMeta::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?;
+        let is_plain = range_meta.has_only_plain_values();
         if is_plain {
             self.plain_ranges.lock().insert(range);
         }
@@ -177,7 +181,7 @@ impl CommandMachine {
 impl Machine for CommandMachine {
     type Reply = Reply;
     type Requests = Pipeline;
-    type Summary = EntryTally;
+    type Summary = EntrySummary;
 
     fn apply(
         &self,
@@ -185,43 +189,43 @@ impl Machine for CommandMachine {
         pipeline: Option<&Pipeline>,
         base: &impl Records,
         changes: &mut Changes,
-    ) -> Result<(Reply, EntryTally), Abort> {
+    ) -> Result<(Reply, EntrySummary), Abort> {
         let entry = next.entry;
         let range = u16::try_from(next.range).map_err(|_| malformed())?;
         let parsed = pipeline.and_then(|pipeline| pipeline.parsed(entry.payload().len()));
         let payload = Payload::decode_with_parsed(entry.payload(), parsed)?;
         let mut scope = Scope {
             has_journal: next.is_archived,
-            bounds: Bounds::default(),
+            params: ApplyParams::default(),
             ..Scope::of_ranges(range..range + 1, entry.time_ms, entry.seed)
         };
         match &payload {
             Payload::Command {
                 command,
-                bounds,
+                params,
                 has_quota,
             } => {
-                // Other commands may exceed their quota, and that outcome must not depend on whether they read the old
-                // value.
+                // With a quota, only SET may be blind. Other commands may exceed their quota, and that outcome must not
+                // depend on whether they read the old value.
                 scope.writes_blindly = (!has_quota || matches!(**command, Command::Set(_)))
                     && base.allows_blind_writes()
                     && self.has_only_plain_values(range, base)?;
-                scope.bounds = *bounds;
+                scope.params = *params;
             }
-            Payload::Prune { chunk_bytes, .. } => scope.bounds.limits.chunk_bytes = *chunk_bytes,
+            Payload::Prune { chunk_bytes, .. } => scope.params.limits.chunk_bytes = *chunk_bytes,
             Payload::ExpireFields { chunk_bytes, .. } => {
                 // The increment size already bounds the memory used.
-                scope.bounds.quota = Quota::Memory(u64::MAX);
-                scope.bounds.semantics = METERED_SINCE;
-                scope.bounds.limits.chunk_bytes = *chunk_bytes;
+                scope.params.quota = Quota::Memory(u64::MAX);
+                scope.params.semantics = METERED_SINCE;
+                scope.params.limits.chunk_bytes = *chunk_bytes;
             }
             Payload::Evict { .. }
             | Payload::BuildIncrement(_)
             | Payload::Expire(..)
             | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
-                if !read_set_holds(read_set, base, entry.time_ms)? {
-                    return Ok((Reply::Null, EntryTally::default()));
+                if !is_read_set_valid(read_set, base, entry.time_ms)? {
+                    return Ok((Reply::Null, EntrySummary::default()));
                 }
                 self.plain_ranges.lock().remove(&range);
                 let tally = effects::decode(range, entry.payload(), effects, changes);
@@ -242,7 +246,7 @@ impl Machine for CommandMachine {
         if state.ends_blind_writes {
             self.plain_ranges.lock().remove(&range);
         }
-        let mut tally = state.tally;
+        let mut tally = state.summary;
         if self.data_size.is_enabled() {
             let change = SizeChange::compute(range, base, changes, &mut changes.last_writes())?;
             tally.size_change = Some(change.into());
@@ -257,7 +261,7 @@ impl Machine for CommandMachine {
     }
 
     #[inline]
-    fn likely_hash(range: u32, entry: &Entry) -> Option<u64> {
+    fn predicted_key_hash(range: u32, entry: &Entry) -> Option<u64> {
         let (database, key) = likely_key(encoded_command(entry.payload())?)?;
         let namespace = Namespace {
             range: u16::try_from(range).ok()?,
@@ -276,18 +280,20 @@ impl Machine for CommandMachine {
     }
 
     #[inline]
-    fn on_applied(&self, tally: EntryTally, change: Counts) {
+    fn on_applied(&self, tally: EntrySummary, change: Counts) {
         // Most writes change none of these, and an atomic update costs more than the test.
         if change != Counts::default() {
             self.keys.fetch_add(change.keys, Relaxed);
-            self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+            self.keys_with_deadline
+                .fetch_add(change.with_deadline, Relaxed);
         }
-        if tally.expired != 0 {
-            self.expired.fetch_add(tally.expired, Relaxed);
+        if tally.expired_keys != 0 {
+            self.expired_keys.fetch_add(tally.expired_keys, Relaxed);
         }
-        if tally.expired_fields != 0 || tally.evicted != 0 {
+        if tally.expired_fields != 0 || tally.evicted_keys != 0 {
             self.expired_fields.fetch_add(tally.expired_fields, Relaxed);
-            self.evicted.fetch_add(tally.evicted.into(), Relaxed);
+            self.evicted_keys
+                .fetch_add(tally.evicted_keys.into(), Relaxed);
         }
         if let Some(change) = &tally.size_change {
             self.data_size.apply(change);
@@ -298,7 +304,7 @@ impl Machine for CommandMachine {
         if tally.due_ms != u64::MAX {
             self.record_deadline(tally.due_ms);
         }
-        if tally.messages != 0 {
+        if tally.message_count != 0 {
             self.has_messages.store(true, Relaxed);
         }
     }
@@ -358,7 +364,7 @@ impl Machine for CommandMachine {
         incarnation: u128,
         configuration: &[u8],
     ) -> bool {
-        // Entries outside the ranges are not applied by this machine.
+        // This machine applies only the entries of data ranges.
         let is_sole = |check: SoleVoterCheck| check(node, incarnation, configuration);
         range < u32::from(RANGE_COUNT) && self.is_sole_voter.is_some_and(is_sole)
     }
@@ -375,7 +381,8 @@ impl Machine for CommandMachine {
 
     fn adjust_counts(&self, change: Counts) {
         self.keys.fetch_add(change.keys, Relaxed);
-        self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+        self.keys_with_deadline
+            .fetch_add(change.with_deadline, Relaxed);
         // The new keys may expire at any time.
         self.record_deadline(0);
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! payload    2 · command                                       a command that saves no collection
 //!            3 · expired*                                      expired keys of database 0
-//!            4 · bounds · command                              any command
+//!            4 · params · command                              any command
 //!            5 · database u8 · expired*                        expired keys of another database
 //!            6 · sweep*                                        garbage chunks to delete
 //!            7 · effects                                       one range's effects from an overlay
@@ -20,7 +20,7 @@
 //!            20 · author u64 · payload                         a command, with the connection that sent it
 //! increment  database u8 · id varint · owner varint · increments so far varint · (chunk varint · (0 | 1 · value bytes))*
 //! expired    deadline varint · key bytes
-//! bounds     KiB per entry varint · packed bytes varint · chunk bytes varint
+//! params     KiB per entry varint · packed bytes varint · chunk bytes varint
 //! quota      KiB of memory varint · packed bytes varint · chunk bytes varint
 //! sweep      database u8 · id varint · next chunk varint (0: none) · count varint · chunk varint*
 //! ```
@@ -47,7 +47,7 @@ use trilith_store::{Error, Result};
 
 const COMMAND: u8 = 2;
 pub(crate) const EXPIRE: u8 = 3;
-const BOUNDED_COMMAND: u8 = 4;
+const COMMAND_WITH_PARAMS: u8 = 4;
 pub(crate) const EXPIRE_IN_DATABASE: u8 = 5;
 const SWEEP: u8 = 6;
 pub(crate) const EFFECTS: u8 = 7;
@@ -62,7 +62,7 @@ const COMMAND_0_3: u8 = 18;
 
 /// A command's quota, layout limits and semantics. They are recorded in its entry, so that all replicas decide identically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
+pub struct ApplyParams {
     pub quota: Quota,
     pub limits: Limits,
     /// The semantics version to apply, which every replica supports.
@@ -81,7 +81,7 @@ pub enum Quota {
 impl Quota {
     /// Returns the error reply for a request that exceeds this quota.
     #[cold]
-    pub(crate) fn rejection(self) -> Reply {
+    pub(crate) fn error_reply(self) -> Reply {
         let text = match self {
             Self::Memory(bytes) => format!(
                 "{OVER_QUOTA_PREFIX} {} KiB of memory; nothing was written; split it into smaller requests \
@@ -108,8 +108,8 @@ impl Reply {
     }
 }
 
-impl Bounds {
-    /// Creates bounds with `quota`, the default layout limits, and the newest semantics that supports that kind of quota.
+impl ApplyParams {
+    /// Creates parameters with `quota`, the default layout limits, and the newest semantics that supports such a quota.
     pub fn with_quota(quota: Quota) -> Self {
         Self {
             quota,
@@ -122,8 +122,8 @@ impl Bounds {
     }
 }
 
-impl Default for Bounds {
-    /// The bounds of entries that do not record any.
+impl Default for ApplyParams {
+    /// The quota, limits and semantics of entries that do not record any.
     fn default() -> Self {
         Self::with_quota(Quota::SavedBytes(256 << 10))
     }
@@ -144,8 +144,8 @@ pub struct Sweep {
 pub(crate) enum Payload<'a> {
     Command {
         command: Cow<'a, Command>,
-        bounds: Bounds,
-        /// Whether the entry records a quota. Otherwise `bounds` has the default.
+        params: ApplyParams,
+        /// Whether the entry records a quota. Otherwise `params` has the default.
         has_quota: bool,
     },
     /// A database, and its expired keys as (deadline, key) pairs.
@@ -184,7 +184,7 @@ impl<'a> Payload<'a> {
     ) -> Result<Self> {
         let mut decoder = Decoder::new(author::split(payload).1);
         let kind = decoder.u8().ok_or_else(malformed)?;
-        let Some(bounds) = read_bounds(kind, &mut decoder) else {
+        let Some(params) = read_params(kind, &mut decoder) else {
             return Self::decode_non_command(kind, payload, decoder).ok_or_else(malformed);
         };
         let decode = || Command::decode_shared(payload, decoder.rest());
@@ -195,7 +195,7 @@ impl<'a> Payload<'a> {
         };
         Ok(Self::Command {
             command,
-            bounds,
+            params,
             has_quota: !matches!(kind, COMMAND | COMMAND_0_3),
         })
     }
@@ -248,28 +248,28 @@ pub(crate) fn read_database(decoder: &mut Decoder<'_>) -> Option<u8> {
     decoder.u8().filter(|&database| database < DATABASES)
 }
 
-/// Reads the bounds of a command payload. Returns `None` for any other kind, or if the bounds are malformed.
+/// Reads the [`ApplyParams`] of a command payload. Returns `None` for any other kind, or if they are malformed.
 #[inline]
-fn read_bounds(kind: u8, decoder: &mut Decoder<'_>) -> Option<Bounds> {
+fn read_params(kind: u8, decoder: &mut Decoder<'_>) -> Option<ApplyParams> {
     let semantics = match kind {
-        COMMAND | BOUNDED_COMMAND => METERED_SINCE - 1,
+        COMMAND | COMMAND_WITH_PARAMS => METERED_SINCE - 1,
         METERED_COMMAND => METERED_SINCE,
         COMMAND_0_3 | METERED_COMMAND_0_3 => SEMANTICS_0_3,
         _ => return None,
     };
     if let COMMAND | COMMAND_0_3 = kind {
-        return Some(Bounds {
+        return Some(ApplyParams {
             semantics,
-            ..Bounds::default()
+            ..ApplyParams::default()
         });
     }
     let bytes = decoder.varint()?.checked_mul(1 << 10)?;
     let quota = match kind {
-        BOUNDED_COMMAND => Quota::SavedBytes(bytes.try_into().ok()?),
+        COMMAND_WITH_PARAMS => Quota::SavedBytes(bytes.try_into().ok()?),
         _ => Quota::Memory(bytes),
     };
     let mut size = || usize::try_from(decoder.varint()?).ok();
-    Some(Bounds {
+    Some(ApplyParams {
         quota,
         limits: Limits {
             packed_bytes: size()?,
@@ -301,7 +301,7 @@ fn read_build_increment<'a>(payload: &Bytes, mut decoder: Decoder<'a>) -> Option
         id: decoder.varint()?,
         stamp: BuildStamp {
             owner: decoder.varint()?,
-            increments: decoder.varint()?,
+            increment_count: decoder.varint()?,
         },
         chunks: read_all(decoder, read_chunk)?,
     })
@@ -311,7 +311,7 @@ fn read_build_increment<'a>(payload: &Bytes, mut decoder: Decoder<'a>) -> Option
 #[inline]
 pub(crate) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
     let mut decoder = Decoder::new(author::split(payload).1);
-    read_bounds(decoder.u8()?, &mut decoder)?;
+    read_params(decoder.u8()?, &mut decoder)?;
     Some(decoder.rest())
 }
 
@@ -323,32 +323,35 @@ pub fn command_in(payload: &Bytes) -> Option<Command> {
     }
 }
 
-/// Encodes a command as an entry payload, with the small default bounds.
+/// Encodes a command as an entry payload, with the default [`ApplyParams`], whose quota is small.
 pub fn command_payload(command: &Command) -> Bytes {
-    bounded_payload(command, (command.semantics() > 2).then(Bounds::default))
+    payload_with_params(
+        command,
+        (command.semantics() > 2).then(ApplyParams::default),
+    )
 }
 
-/// Encodes a command as an entry payload with `bounds`, which are omitted if the command does not need them. `bounds` is
-/// `None` if some cluster members do not support collections.
+/// Encodes a command as an entry payload with its [`ApplyParams`], which are omitted if the command does not need them.
+/// They are `None` if some cluster members do not support collections.
 #[inline]
-pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
+pub fn payload_with_params(command: &Command, params: Option<ApplyParams>) -> Bytes {
     let mut payload = Vec::with_capacity(192);
-    put_payload(&mut payload, command, bounds);
+    put_payload(&mut payload, command, params);
     payload.into()
 }
 
-/// Like [`bounded_payload`], but appends to a buffer.
+/// Like [`payload_with_params`], but appends to a buffer.
 #[inline]
-pub fn put_payload(payload: &mut Vec<u8>, command: &Command, bounds: Option<Bounds>) {
-    let has_semantics_0_3 = bounds.is_some_and(|bounds| bounds.semantics >= SEMANTICS_0_3);
-    match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
+pub fn put_payload(payload: &mut Vec<u8>, command: &Command, params: Option<ApplyParams>) {
+    let has_semantics_0_3 = params.is_some_and(|params| params.semantics >= SEMANTICS_0_3);
+    match params.filter(|params| command.needs_params(params.quota)) {
         None if has_semantics_0_3 => payload.push(COMMAND_0_3),
         None => payload.push(COMMAND),
-        Some(Bounds { quota, limits, .. }) => {
+        Some(ApplyParams { quota, limits, .. }) => {
             let (kind, bytes) = match quota {
                 Quota::Memory(bytes) if has_semantics_0_3 => (METERED_COMMAND_0_3, bytes),
                 Quota::Memory(bytes) => (METERED_COMMAND, bytes),
-                Quota::SavedBytes(bytes) => (BOUNDED_COMMAND, bytes as u64),
+                Quota::SavedBytes(bytes) => (COMMAND_WITH_PARAMS, bytes as u64),
             };
             payload.push(kind);
             put_varint(payload, bytes >> 10);
@@ -392,9 +395,9 @@ mod tests {
 
     #[test]
     fn an_entry_keeps_the_semantics_that_it_was_logged_under() {
-        let with_semantics = |semantics| Bounds {
+        let with_semantics = |semantics| ApplyParams {
             semantics,
-            ..Bounds::with_quota(Quota::Memory(1 << 20))
+            ..ApplyParams::with_quota(Quota::Memory(1 << 20))
         };
         for (line, logged, kind, applied) in [
             ("DEL k", METERED_SINCE, COMMAND, METERED_SINCE - 1),
@@ -407,12 +410,12 @@ mod tests {
                 SEMANTICS_0_3,
             ),
         ] {
-            let payload = bounded_payload(&parse(line).unwrap(), Some(with_semantics(logged)));
+            let payload = payload_with_params(&parse(line).unwrap(), Some(with_semantics(logged)));
             assert_eq!(payload[0], kind, "{line}");
-            let Ok(Payload::Command { bounds, .. }) = Payload::decode(&payload) else {
+            let Ok(Payload::Command { params, .. }) = Payload::decode(&payload) else {
                 panic!("{line} is not decoded as a command");
             };
-            assert_eq!(bounds.semantics, applied, "{line}");
+            assert_eq!(params.semantics, applied, "{line}");
         }
     }
 

@@ -1,8 +1,8 @@
 //! Carries a client's pipeline through the log: its parsed commands, and their results.
 //!
 //! Each write has an entry. The applier runs the parsed command instead of decoding that entry, and then the reads that
-//! follow it in the pipeline, which are not logged. A pipeline therefore takes one round however it mixes reads and writes,
-//! and each read sees exactly the writes before it.
+//! follow it in the pipeline, which are not logged. A pipeline therefore takes one round of proposals however it mixes reads
+//! and writes, and each read sees exactly the writes before it.
 //!
 //! The entries of a pipeline share one WAL append and one apply batch, which account for the cost of locking and
 //! bookkeeping. One entry for many commands would save about 15 bytes and a checksum per command, but flushes, the archive
@@ -14,14 +14,14 @@ use crate::Mode;
 use crate::collection::Type;
 use crate::command::keyspace::{InternalKey, prefetch_hash};
 use crate::command::{
-    Bounds, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, is_alive,
+    ApplyParams, Command, Paging, Quota, ReadSummary, Reply, Scope, State, apply, is_alive,
 };
 use trilith_store::ranges::{Changes, Records};
 
 /// A write of at least this size is decoded from its entry. The store keeps a large value without copying it, and a parsed
 /// value shares its allocation with the client's other input.
 pub const MAX_SHARED_BYTES: usize = 4096;
-/// The quota of a piggybacked read. A larger read would delay the entries after it.
+/// The quota of a read that the applier runs after a pipelined write. A larger read would delay the entries after it.
 const MAX_READ_BYTES: u64 = 256 << 10;
 /// Once read replies use this much memory, the remaining reads are deferred until those replies have been sent.
 const MAX_REPLY_BYTES: u64 = 1 << 20;
@@ -61,7 +61,7 @@ pub struct Pipeline {
     /// The indexes of the commands that have not run yet. The first is a write.
     remaining: Range<usize>,
     /// The index up to which reads have been prefetched.
-    prefetched: usize,
+    prefetch_end: usize,
     options: ReadOptions,
     reply_bytes: u64,
     pin_count: usize,
@@ -104,7 +104,7 @@ impl Pipeline {
         let mut wants_pin = false;
         while self.next().is_some_and(|command| !command.is_write()) {
             state = state.filter(|_| self.reply_bytes < MAX_REPLY_BYTES);
-            if let Some(state) = state.filter(|_| self.remaining.start >= self.prefetched) {
+            if let Some(state) = state.filter(|_| self.remaining.start >= self.prefetch_end) {
                 self.prefetch(state);
             }
             let served =
@@ -122,7 +122,7 @@ impl Pipeline {
     /// Prefetches the keys of the next reads, so that their CPU cache misses overlap.
     fn prefetch(&mut self, records: &dyn Records) {
         let Range { start, end } = self.remaining;
-        self.prefetched = end.min(start + PREFETCH_WINDOW);
+        self.prefetch_end = end.min(start + PREFETCH_WINDOW);
         let hash_of = |command: &Command| {
             let (database, key) = match command.split_database() {
                 (database, Command::Get(key)) => (database, key),
@@ -132,7 +132,7 @@ impl Pipeline {
             prefetch_hash(self.options.mode.namespace_of(database, key), key)
         };
         let (mut hashes, mut len) = ([0; PREFETCH_WINDOW], 0);
-        let window = &self.commands[start..self.prefetched];
+        let window = &self.commands[start..self.prefetch_end];
         for hash in window.iter().filter_map(hash_of) {
             hashes[len] = hash;
             len += 1;
@@ -172,7 +172,7 @@ impl Pipeline {
         } = self.options;
         let seed = seed.wrapping_add(self.remaining.start as u64);
         let scope = Scope::for_short_read(mode, time_ms, seed, can_stream);
-        let (reply, reads) = read_now(self.next()?, records, scope)?;
+        let (reply, reads) = try_read_inline(self.next()?, records, scope)?;
         self.add_read(reply, reads.hits, reads.misses);
         Some(())
     }
@@ -191,7 +191,7 @@ impl Scope {
     pub fn for_short_read(mode: Mode, now_ms: u64, seed: u64, can_stream: bool) -> Self {
         Self {
             paging: Paging::direct(can_stream),
-            bounds: Bounds::with_quota(Quota::Memory(MAX_READ_BYTES)),
+            params: ApplyParams::with_quota(Quota::Memory(MAX_READ_BYTES)),
             ..Self::at(mode, now_ms, seed)
         }
     }
@@ -199,14 +199,14 @@ impl Scope {
 
 /// Attempts a read without waiting. Returns `None` if it aborts, encounters an expired key, or has a paged or error reply.
 #[inline]
-pub fn read_now(
+pub fn try_read_inline(
     command: &Command,
     records: &dyn Records,
     scope: Scope,
 ) -> Option<(Reply, ReadSummary)> {
     let mut changes = Changes::default();
     let mut state = State::new(records, &mut changes, scope);
-    state.is_trial = true;
+    state.may_stop_on_expired = true;
     let reply = apply(command, &mut state).ok()?;
     let is_complete = !state.reads.has_expired && state.pagers.is_empty() && !reply.is_error();
     is_complete.then_some((reply, state.reads))

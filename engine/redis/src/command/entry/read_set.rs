@@ -111,7 +111,11 @@ impl<'a> ReadSet<'a> {
 }
 
 /// Whether every fingerprint in an encoded read set still matches `records` at `now_ms`.
-pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Abort> {
+pub fn is_read_set_valid(
+    read_set: &[u8],
+    records: &dyn Records,
+    now_ms: u64,
+) -> Result<bool, Abort> {
     let mut decoder = Decoder::new(read_set);
     while !decoder.is_empty() {
         let record = decoder.bytes().zip(decoder.u8()).zip(decoder.u128());
@@ -182,13 +186,16 @@ mod tests {
     }
 
     /// Whether the read set for `old` still matches `old`, a value of the same length, and a longer value.
-    fn holds_after(supports_lengths: bool, read: impl Fn(&ReadSet<'_>, &[u8])) -> [bool; 3] {
+    fn validity_after_writes(
+        supports_lengths: bool,
+        read: impl Fn(&ReadSet<'_>, &[u8]),
+    ) -> [bool; 3] {
         let before = with_value("old");
         let read_set = ReadSet::new(&before, 0, supports_lengths);
         let key = internal_key(Mode::Cluster.namespace_of(0, b"k"), b"k");
         read(&read_set, &key);
         ["old", "new", "longer"]
-            .map(|value| read_set_holds(&read_set.encode(), &with_value(value), 0).unwrap())
+            .map(|value| is_read_set_valid(&read_set.encode(), &with_value(value), 0).unwrap())
     }
 
     #[test]
@@ -198,13 +205,13 @@ mod tests {
             assert_eq!(read_set.value_len(key).unwrap().unwrap().0, 3);
             read_set.meta(key).unwrap();
         };
-        assert_eq!(holds_after(true, length), [true, true, false]);
+        assert_eq!(validity_after_writes(true, length), [true, true, false]);
         // Members with an older version support no length fingerprints, so the value is fingerprinted.
-        assert_eq!(holds_after(false, length), [true, false, false]);
+        assert_eq!(validity_after_writes(false, length), [true, false, false]);
         let value = |read_set: &ReadSet<'_>, key: &[u8]| {
             read_set.get(key).unwrap();
             length(read_set, key);
         };
-        assert_eq!(holds_after(true, value), [true, false, false]);
+        assert_eq!(validity_after_writes(true, value), [true, false, false]);
     }
 }

@@ -34,7 +34,7 @@ pub(super) struct Query<'a> {
     pub(super) order: Option<Order>,
     pub(super) count: Option<usize>,
     /// ANY: accept the first `count` matches instead of the nearest.
-    pub(super) takes_any: bool,
+    pub(super) is_any: bool,
     pub(super) with_distance: bool,
     pub(super) with_hash: bool,
     pub(super) with_position: bool,
@@ -146,7 +146,7 @@ impl<'a> Query<'a> {
             (b"withdist", _) => self.with_distance = true,
             (b"withhash", _) => self.with_hash = true,
             (b"withcoord", _) => self.with_position = true,
-            (b"any", _) => self.takes_any = true,
+            (b"any", _) => self.is_any = true,
             (b"asc", _) => self.order = Some(Order::NearestFirst),
             (b"desc", _) => self.order = Some(Order::FarthestFirst),
             (b"count", _) => match args.option_integer()? {
@@ -184,7 +184,7 @@ impl<'a> Query<'a> {
             return Err(missing("FROMMEMBER or FROMLONLAT"));
         };
         let shape = self.shape.ok_or_else(|| missing("BYRADIUS and BYBOX"))?;
-        if self.takes_any && self.count.is_none() {
+        if self.is_any && self.count.is_none() {
             return Err(Reply::error("ERR the ANY argument requires COUNT argument"));
         }
         Ok(Area { centre, shape })

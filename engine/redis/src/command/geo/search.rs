@@ -11,7 +11,7 @@ use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Collection, End, Page, SortedSet, Type};
 use crate::command::parse::args::Args;
 use crate::command::parse::elements;
-use crate::command::state::Computed;
+use crate::command::state::LargeResult;
 use crate::command::{Reply, State, Stop, sorted_sets};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::sort_long;
@@ -40,9 +40,9 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
         return Ok(elements::count(stored));
     }
     let count = query.count.unwrap_or(usize::MAX);
-    let limit = if query.takes_any { count } else { usize::MAX };
+    let limit = if query.is_any { count } else { usize::MAX };
     let mut matches = find(&set, state, area, limit)?;
-    let wants_nearest = query.count.is_some() && !query.takes_any;
+    let wants_nearest = query.count.is_some() && !query.is_any;
     if let Some(order) = query.order.or(wants_nearest.then_some(Order::NearestFirst)) {
         sort_long(&mut matches, |a, b| match order {
             Order::NearestFirst => a.distance_m.total_cmp(&b.distance_m),
@@ -95,7 +95,7 @@ fn store_incrementally(
         });
         Ok(Some(Page::Elements(Piece::SortedSet(inside.collect()))))
     };
-    let computed = Computed {
+    let computed = LargeResult {
         kind: Type::SortedSet,
         parameters: format!("{area:?} {unit_m:?}"),
         pages,

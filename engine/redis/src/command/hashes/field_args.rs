@@ -92,15 +92,20 @@ impl<'a> FieldArgs<'a> {
                 }
                 b"fields" => parsed
                     .parse_field_list(args, "ERR Parameter `numFields` should be greater than 0")?,
-                b"nx" => parsed.condition.absent = true,
-                b"xx" => parsed.condition.present = true,
-                b"gt" => parsed.condition.later = true,
-                b"lt" => parsed.condition.earlier = true,
+                b"nx" => parsed.condition.if_no_ttl = true,
+                b"xx" => parsed.condition.if_has_ttl = true,
+                b"gt" => parsed.condition.if_later = true,
+                b"lt" => parsed.condition.if_earlier = true,
                 _ => return Err(unknown_argument(arg)),
             }
         }
         let given = parsed.condition;
-        let given = [given.absent, given.present, given.later, given.earlier];
+        let given = [
+            given.if_no_ttl,
+            given.if_has_ttl,
+            given.if_later,
+            given.if_earlier,
+        ];
         match given.into_iter().filter(|&is_given| is_given).count() {
             _ if parsed.operands.is_empty() => Err(MISSING_FIELDS),
             2.. => Err(Reply::error("ERR Multiple condition flags specified")),

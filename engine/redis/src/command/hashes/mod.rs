@@ -22,16 +22,16 @@ use super::{Reply, State, Stop, parse_integer};
 use crate::collection::{Chunks, Collection, Hash, Pager, Sampling};
 
 /// A key and its field-value pairs.
-type Assignments<'a> = (&'a Bytes, &'a [[Bytes; 2]]);
+type HsetArgs<'a> = (&'a Bytes, &'a [[Bytes; 2]]);
 
-pub(super) fn parse_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Reply> {
+pub(super) fn parse_hset<'a>(args: &mut Args<'a>) -> Result<HsetArgs<'a>, Reply> {
     match (args.take_ref(), args.rest_ref().as_chunks()) {
         (key, (pairs, [])) => Ok((key, pairs)),
         _ => Err(Reply::wrong_arity(args.command())),
     }
 }
 
-pub(super) fn hset((key, pairs): Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hset((key, pairs): HsetArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let fields = pairs.iter().map(|[field, _]| field);
     let mut hash = state.open_overwriting(key, fields.clone())?;
     hash.prefetch_writes(state, fields)?;
@@ -43,7 +43,7 @@ pub(super) fn hset((key, pairs): Assignments<'_>, state: &mut State<'_>) -> Resu
     Ok(Reply::Int(added))
 }
 
-pub(super) fn hmset(assignments: Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hmset(assignments: HsetArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     hset(assignments, state).map(|_| Reply::OK)
 }
 
@@ -198,7 +198,8 @@ fn reply_with_all(
         let pairs = fields.page(chunks, &mut pager)?.into_iter();
         Ok(pairs.flat_map(select_parts).map(Reply::Bulk).collect())
     };
-    // When expired fields are skipped, each live field costs a lookup, which a transaction should not do while writes wait.
+    // When expired fields are skipped, each live field costs a lookup. Page the reply, so that a transaction does not do
+    // those lookups while it blocks other writes.
     match skips_expired && long::may_page(state, len) {
         true => long::paged(state, shape, len, read_page),
         false => long::reply(state, shape, len, read_page),
@@ -222,7 +223,7 @@ pub(super) fn hrandfield(
         let picked = hash.random(state, &mut rng, 1, Sampling::Distinct)?.pop();
         return Ok(picked.map_or(Reply::Null, |(field, _)| Reply::Bulk(field)));
     };
-    let count = sample.count_among(hash.hash().len(), hash.known_bytes())?;
+    let count = sample.sample_size(hash.hash().len(), hash.known_bytes())?;
     let picked = hash.random(state, &mut rng, count, sample.sampling)?;
     let pairs = picked
         .into_iter()

@@ -18,8 +18,8 @@ use trilith_store::abort::Abort;
 use trilith_store::codec::Decoder;
 
 use crate::collection::{
-    ChunkKey, ChunkWrites, Chunks, Draft, Limits, Merge, Namespace, ReadPages, Score, StoredValue,
-    Type,
+    ChunkKey, ChunkWrites, Chunks, Limits, Merge, Namespace, ReadPages, Score, StoredValue, Type,
+    ValueBuilder,
 };
 use crate::command::metadata::spec::LargeValueMode;
 use crate::command::state::WrittenChunks;
@@ -94,7 +94,7 @@ impl ListOrder {
 pub struct BuiltValue {
     pub fingerprint: u128,
     /// `None` if an element occurred twice, or could not be sorted.
-    pub draft: Option<Draft>,
+    pub value: Option<ValueBuilder>,
     /// The stamp after the last increment.
     pub stamp: BuildStamp,
 }
@@ -107,7 +107,7 @@ pub struct BuildState {
     /// The plan that a command requested, which stopped the run.
     pub requested: Option<BuildPlan>,
     /// The ranges in which values were linked.
-    pub(crate) linked: Vec<u16>,
+    pub(crate) linked_ranges: Vec<u16>,
 }
 
 impl BuildState {
@@ -123,12 +123,12 @@ impl BuildState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuildStamp {
     pub owner: u64,
-    pub increments: u64,
+    pub increment_count: u64,
 }
 
 impl BuildStamp {
     pub(crate) fn encode(self) -> Bytes {
-        [self.owner.to_le_bytes(), self.increments.to_le_bytes()]
+        [self.owner.to_le_bytes(), self.increment_count.to_le_bytes()]
             .concat()
             .into()
     }
@@ -152,7 +152,7 @@ impl BuildStamp {
         let mut decoder = Decoder::new(chunk);
         Some(Self {
             owner: decoder.u64()?,
-            increments: decoder.u64()?,
+            increment_count: decoder.u64()?,
         })
     }
 }

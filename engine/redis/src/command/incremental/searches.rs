@@ -71,7 +71,7 @@ impl SearchResults {
         }
     }
 
-    /// Returns the initial `Searches` for a run of the request.
+    /// Returns the initial `Searches` for one execution of the request.
     pub fn for_run(&self) -> Searches {
         Searches {
             results: self.clone(),

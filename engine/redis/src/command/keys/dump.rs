@@ -44,7 +44,7 @@ impl Restore {
     pub(crate) fn semantics(&self) -> u8 {
         match self.kind {
             Type::String => 2,
-            // An unchecked payload must not be logged, which can only be avoided from semantics 4 on.
+            // A payload that is not fully validated must not be logged as a command, and only semantics 4 can avoid that.
             _ if self.size == PayloadSize::Unchecked || may_have_newer_encoding(&self.payload) => 4,
             _ => 3,
         }

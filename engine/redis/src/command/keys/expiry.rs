@@ -118,22 +118,22 @@ fn parse_condition(args: &mut Args<'_>) -> Result<ExpireCondition, Reply> {
     let mut condition = ExpireCondition::default();
     while let Some(arg) = args.next() {
         match arg.to_ascii_lowercase().as_slice() {
-            b"nx" => condition.absent = true,
-            b"xx" => condition.present = true,
-            b"gt" => condition.later = true,
-            b"lt" => condition.earlier = true,
+            b"nx" => condition.if_no_ttl = true,
+            b"xx" => condition.if_has_ttl = true,
+            b"gt" => condition.if_later = true,
+            b"lt" => condition.if_earlier = true,
             _ => {
                 let text = format!("ERR Unsupported option {}", String::from_utf8_lossy(&arg));
                 return Err(Reply::Error(text.into()));
             }
         }
     }
-    if condition.absent && (condition.present || condition.later || condition.earlier) {
+    if condition.if_no_ttl && (condition.if_has_ttl || condition.if_later || condition.if_earlier) {
         return Err(Reply::error(
             "ERR NX and XX, GT or LT options at the same time are not compatible",
         ));
     }
-    if condition.later && condition.earlier {
+    if condition.if_later && condition.if_earlier {
         return Err(Reply::error(
             "ERR GT and LT options at the same time are not compatible",
         ));
@@ -173,10 +173,10 @@ impl ExpireCondition {
     /// Whether a deadline may change from `old_ms` (0: never) to `new_ms`.
     pub fn allows(self, old_ms: u64, new_ms: u64) -> bool {
         let has_deadline = old_ms != 0;
-        !(self.absent && has_deadline
-            || self.present && !has_deadline
-            || self.later && (!has_deadline || new_ms <= old_ms)
-            || self.earlier && has_deadline && new_ms >= old_ms)
+        !(self.if_no_ttl && has_deadline
+            || self.if_has_ttl && !has_deadline
+            || self.if_later && (!has_deadline || new_ms <= old_ms)
+            || self.if_earlier && has_deadline && new_ms >= old_ms)
     }
 }
 

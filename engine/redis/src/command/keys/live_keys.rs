@@ -20,7 +20,7 @@ const RECORDS_PER_YIELD: u32 = 2048;
 pub struct KeySnapshot<'a, S: Storage, R: Runtime> {
     ranges: &'a RangeDb<S, R, CommandMachine>,
     pin: Pin<S, R>,
-    examined: AtomicU32,
+    examined_count: AtomicU32,
 }
 
 /// A scan of some keys of one database in one range.
@@ -37,14 +37,14 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
         Self {
             ranges,
             pin: ranges.pin(),
-            examined: AtomicU32::new(0),
+            examined_count: AtomicU32::new(0),
         }
     }
 
-    /// Counts a record, and returns whether to yield. Each scan also yields on its own, but merged scans all do so at about
-    /// the same key.
+    /// Counts a record, and returns whether to yield. Each scan's own yields are not enough: merged scans all yield at
+    /// about the same key, with long stretches in between.
     fn should_yield(&self) -> bool {
-        self.examined.fetch_add(1, Relaxed) % RECORDS_PER_YIELD == RECORDS_PER_YIELD - 1
+        self.examined_count.fetch_add(1, Relaxed) % RECORDS_PER_YIELD == RECORDS_PER_YIELD - 1
     }
 
     /// Starts a scan of `range`, which must be within `namespace`, as of `now_ms`.
@@ -70,7 +70,7 @@ impl<'a, S: Storage, R: Runtime> KeySnapshot<'a, S, R> {
         if self.should_yield() {
             yield_now(self.ranges.context().runtime()).await;
         }
-        let mut lookups = self.ranges.lookups(self.pin.seq());
+        let mut lookups = self.ranges.reader(self.pin.seq());
         let exists = lookups.run(|records| {
             let found = records.meta(record_key)?;
             let Some(meta) = found.filter(|meta| is_alive(meta.deadline_ms, now_ms)) else {

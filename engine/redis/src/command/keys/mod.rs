@@ -4,9 +4,9 @@ pub(crate) mod cursors;
 pub(crate) mod dump;
 pub(crate) mod expiry;
 pub(crate) mod live_keys;
-pub(crate) mod moving;
 pub(crate) mod object;
 pub(crate) mod random_key;
+pub(crate) mod rename;
 pub(crate) mod scan_range;
 pub(crate) mod sort;
 

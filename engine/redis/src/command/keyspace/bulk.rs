@@ -1,15 +1,17 @@
 //! Converts the values of a snapshot into records for an empty store, without running commands.
 
-use super::{census_key, deadline_key, field_deadline_key, garbage_key, internal_key, split_key};
+use super::{
+    deadline_key, field_deadline_key, garbage_key, internal_key, range_meta_key, split_key,
+};
 use crate::Mode;
 use crate::archive::rdb::Piece;
 use crate::collection::{
-    AppendPage, ByteString, ChunkKey, ChunkWrites, Chunks, Collection, Context, Draft, Hash,
-    Limits, List, Namespace, NoChunks, Page, SavedChanges, Set, SortedSet, StoredValue, Stream,
-    Type,
+    AppendPage, ByteString, ChunkKey, ChunkWrites, Chunks, Collection, Context, Hash, Limits, List,
+    Namespace, NoChunks, Page, SavedChanges, Set, SortedSet, StoredValue, Stream, Type,
+    ValueBuilder,
 };
 use crate::command::entry::effects;
-use crate::command::{Census, Value};
+use crate::command::{RangeMeta, Value};
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 use trilith_store::db::Meta;
@@ -27,7 +29,7 @@ pub struct BulkEncoder {
     /// The collection that is being loaded.
     collection: Option<Box<dyn CollectionBuilder>>,
     /// The long string that is being loaded.
-    string: Option<Draft>,
+    string: Option<ValueBuilder>,
 }
 
 /// The [`Chunks`] for appending to a string: every lookup finds nothing.
@@ -47,8 +49,8 @@ impl Chunks for EmptyChunks {
 #[derive(Clone, Default)]
 struct RangeTotals {
     counts: Counts,
-    census: Census,
-    garbage: Vec<Vec<u8>>,
+    meta: RangeMeta,
+    garbage_markers: Vec<Vec<u8>>,
 }
 
 /// A type-erased builder for a new collection.
@@ -119,9 +121,9 @@ impl BulkEncoder {
     ) -> Result<(), Abort> {
         let namespace = self.mode.namespace_of(database, key);
         let string = self.string.get_or_insert_with(|| {
-            let last_id = &mut self.ranges[usize::from(namespace.range)].census.last_id;
+            let last_id = &mut self.ranges[usize::from(namespace.range)].meta.last_id;
             *last_id += 1;
-            Draft {
+            ValueBuilder {
                 kind: Type::String,
                 context: Context::default(),
                 id: *last_id,
@@ -162,7 +164,7 @@ impl BulkEncoder {
         let namespace = self.mode.namespace_of(database, key);
         let (kind, record) = match self.collection.take() {
             Some(builder) => {
-                let last_id = &mut self.ranges[usize::from(namespace.range)].census.last_id;
+                let last_id = &mut self.ranges[usize::from(namespace.range)].meta.last_id;
                 let (kind, saved) = builder.finish(last_id)?;
                 emit_chunks(namespace, *last_id, &saved.chunks, emit);
                 (kind, saved.record)
@@ -176,8 +178,8 @@ impl BulkEncoder {
             let value = Value::from_record(kind, record, deadline_ms);
             emit_key(namespace, key, &value.bytes, value.meta(), emit);
             if let first_ms @ 1.. = value.field_deadline_ms() {
-                let census = &mut self.ranges[usize::from(namespace.range)].census;
-                census.field_deadlines |= 1 << namespace.database;
+                let range_meta = &mut self.ranges[usize::from(namespace.range)].meta;
+                range_meta.field_deadlines |= 1 << namespace.database;
                 let index_key = field_deadline_key(namespace, key, first_ms);
                 emit(&index_key, &[], Meta::default());
             }
@@ -195,7 +197,7 @@ impl BulkEncoder {
             };
             totals.counts = totals.counts.plus(delta);
             if namespace.database != 0 {
-                let counts = &mut totals.census.counts[usize::from(namespace.database)];
+                let counts = &mut totals.meta.counts[usize::from(namespace.database)];
                 *counts = counts.plus(delta);
             }
         }
@@ -208,8 +210,8 @@ impl BulkEncoder {
             is_large: matches!(Type::decode(meta.value_type), Ok((_, true))),
         };
         if let Some(((namespace, totals), id)) = self.range_of(internal_key).zip(record.id()) {
-            totals.garbage.push(garbage_key(namespace, id));
-            totals.census.garbage += 1;
+            totals.garbage_markers.push(garbage_key(namespace, id));
+            totals.meta.garbage_count += 1;
         }
     }
 
@@ -227,14 +229,14 @@ impl BulkEncoder {
             .filter(|(_, totals)| totals.counts.keys > 0);
         ranges.map(|(range, totals)| {
             let put = |value| WriteOp::Put(value, Meta::default());
-            // An entry without a write would not change the counts.
-            let census = match totals.census == Census::default() {
+            // Always write or delete the metadata record: an entry without a write would not change the key counts.
+            let range_meta = match totals.meta == RangeMeta::default() {
                 true => WriteOp::Delete,
-                false => put(totals.census.encode()),
+                false => put(totals.meta.encode()),
             };
             let marker = |key| (key, put(Bytes::from_static(&[0; 8])));
-            let markers = totals.garbage.into_iter().map(marker);
-            let writes = markers.chain([(census_key(range).to_vec(), census)]);
+            let markers = totals.garbage_markers.into_iter().map(marker);
+            let writes = markers.chain([(range_meta_key(range).to_vec(), range_meta)]);
             (range.into(), effects::load_payload(writes, totals.counts))
         })
     }

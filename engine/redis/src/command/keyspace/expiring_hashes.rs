@@ -23,7 +23,7 @@ pub type HashCounts = [i64; DATABASES as usize];
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CountChange {
     range: u16,
-    added: HashCounts,
+    deltas: HashCounts,
     /// Per database: whether it was flushed, so that earlier counts must not be added.
     is_cleared: [bool; DATABASES as usize],
 }
@@ -73,7 +73,7 @@ impl CountChange {
         for (key, (database, after)) in written {
             let before = !change.is_cleared[database]
                 && base.meta(key)?.as_ref().is_some_and(has_field_deadlines);
-            change.added[database] += i64::from(after) - i64::from(before);
+            change.deltas[database] += i64::from(after) - i64::from(before);
         }
         Ok(Some(Box::new(change)))
     }
@@ -106,8 +106,8 @@ impl ExpiringHashes {
         let (scanned, since) = (counts.scanned?, &counts.since_scan);
         Some(std::array::from_fn(|database| {
             match since.is_cleared[database] {
-                true => since.added[database],
-                false => since.added[database] + scanned[database],
+                true => since.deltas[database],
+                false => since.deltas[database] + scanned[database],
             }
         }))
     }
@@ -137,9 +137,9 @@ impl ExpiringHashes {
         };
         for database in 0..usize::from(DATABASES) {
             if change.is_cleared[database] {
-                (since_scan.added[database], since_scan.is_cleared[database]) = (0, true);
+                (since_scan.deltas[database], since_scan.is_cleared[database]) = (0, true);
             }
-            since_scan.added[database] += change.added[database];
+            since_scan.deltas[database] += change.deltas[database];
         }
     }
 }

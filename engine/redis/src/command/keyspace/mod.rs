@@ -3,7 +3,7 @@
 //! ```text
 //! range u16 · 2·db     · key                 the key's record: a string, a packed collection, or a large value's header
 //! range u16 · 2·db + 1 · deadline u64 · key  the deadline index; the value is empty
-//! range u16 · 32                             the range's census
+//! range u16 · 32                             the range's metadata record
 //! range u16 · 33       · db u8 · id u64      marks a large collection as garbage; the value is the next chunk to sweep
 //! range u16 · 34       · db u8 · key         marks a key that may have detached subtrees to prune; the value is empty
 //! range u16 · 48 + db  · deadline u64 · key  the field deadline index (a hash's earliest one); the value is empty
@@ -14,10 +14,10 @@
 //! expired keys in time order, however many there are.
 
 pub(crate) mod bulk;
-pub(crate) mod census;
 pub(crate) mod data_size;
 pub(crate) mod events;
 pub(crate) mod expiring_hashes;
+pub(crate) mod range_meta;
 
 use std::ops::Deref;
 
@@ -32,9 +32,9 @@ use trilith_store::record::hash_key;
 /// The number of databases.
 pub const DATABASES: u8 = 16;
 
-const CENSUS: u8 = 2 * DATABASES;
-const GARBAGE: u8 = CENSUS + 1;
-const PRUNING: u8 = CENSUS + 2;
+const RANGE_META: u8 = 2 * DATABASES;
+const GARBAGE: u8 = RANGE_META + 1;
+const PRUNING: u8 = RANGE_META + 2;
 const FIELD_DEADLINES: u8 = 48;
 const CHUNKS: u8 = 64;
 
@@ -157,9 +157,9 @@ fn index_key((prefix, _): KeyBounds, key: &[u8], deadline_ms: u64) -> InternalKe
     InternalKey::new(full_prefix, key)
 }
 
-/// The internal key of a range's [`Census`](super::Census).
-pub fn census_key(range: u16) -> [u8; PREFIX_BYTES] {
-    prefix(range, CENSUS)
+/// The internal key of a range's [`RangeMeta`](super::RangeMeta).
+pub fn range_meta_key(range: u16) -> [u8; PREFIX_BYTES] {
+    prefix(range, RANGE_META)
 }
 
 /// Returns the internal key of a collection's garbage marker.
@@ -266,7 +266,7 @@ pub enum InternalKeyKind {
 /// Returns the kind of an internal key, or `None` if it is neither a key's record nor a deadline index entry.
 pub fn internal_key_kind(record_key: &[u8]) -> Option<InternalKeyKind> {
     let &[high, low, kind] = record_key.first_chunk()?;
-    let has_user_key = u16::from_be_bytes([high, low]) < RANGE_COUNT && kind < CENSUS;
+    let has_user_key = u16::from_be_bytes([high, low]) < RANGE_COUNT && kind < RANGE_META;
     has_user_key.then_some(match kind % 2 {
         0 => InternalKeyKind::Key,
         _ => InternalKeyKind::Deadline,

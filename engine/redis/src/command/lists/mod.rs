@@ -85,15 +85,15 @@ pub(super) fn ltrim(
 }
 
 /// A key, the side of the pivot to insert at, the pivot, and the element.
-type Insertion<'a> = (&'a Bytes, End, &'a Bytes, &'a Bytes);
+type LinsertArgs<'a> = (&'a Bytes, End, &'a Bytes, &'a Bytes);
 
-pub(super) fn parse_linsert<'a>(args: &mut Args<'a>) -> Result<Insertion<'a>, Reply> {
+pub(super) fn parse_linsert<'a>(args: &mut Args<'a>) -> Result<LinsertArgs<'a>, Reply> {
     let (key, side) = (args.take_ref(), parse_end(args, ["before", "after"])?);
     Ok((key, side, args.take_ref(), args.take_ref()))
 }
 
 pub(super) fn linsert(
-    (key, side, pivot, element): Insertion<'_>,
+    (key, side, pivot, element): LinsertArgs<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
@@ -118,7 +118,7 @@ pub(super) fn lrem(
     (key, signed_count, element): (&Bytes, i64, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    if signed_count == i64::MIN && state.scope.bounds.semantics >= METERED_SINCE {
+    if signed_count == i64::MIN && state.scope.params.semantics >= METERED_SINCE {
         return Ok(OUT_OF_RANGE);
     }
     let list = state.open::<List>(key)?;

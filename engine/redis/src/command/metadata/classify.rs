@@ -86,11 +86,11 @@ impl Command {
         }
     }
 
-    /// Whether the command's entry must record [bounds](crate::command::Bounds): it may save a collection, runs in a
-    /// database other than 0, can use more memory than its arguments and one value, may change a deadline or may use a
-    /// chunked string.
+    /// Whether the command's entry must record its [`ApplyParams`](crate::command::ApplyParams): it may save a collection,
+    /// runs in a database other than 0, can use more memory than its arguments and one value, may change a deadline or may
+    /// use a chunked string.
     #[inline]
-    pub fn needs_bounds(&self, quota: Quota) -> bool {
+    pub fn needs_params(&self, quota: Quota) -> bool {
         let is_metered = matches!(quota, Quota::Memory(_));
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,

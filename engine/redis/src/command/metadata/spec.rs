@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::key_positions::{KeyPositions, MovableKeys, NO_KEY};
-use crate::command::call::{Call, Functions};
+use crate::command::call::{Call, CallFns};
 use crate::command::parse::args::Args;
 use crate::command::parse::lookup::Parsed;
-use crate::command::session::Session;
+use crate::command::session::SessionCommand;
 use crate::command::table::TABLE;
 use crate::command::{Command, KeyAccess, MAX_KEY_BYTES, Reply};
 
@@ -64,7 +64,7 @@ pub(crate) const ROW: Spec = Spec {
     complexity: "",
     arguments: "",
     summary: "",
-    handler: Handler::Session(Session::Ping),
+    handler: Handler::Session(SessionCommand::Ping),
     access: &[],
     event: None,
     removal_event: ('g', "del"),
@@ -98,9 +98,9 @@ pub enum Handler {
     /// performance-critical commands, and for those that other modules inspect.
     Store(fn(&mut Args<'_>) -> Result<Command, Reply>),
     /// The store, using the functions in the command's row: see [`Call`].
-    Call(Functions),
+    Call(CallFns),
     /// The connection.
-    Session(Session),
+    Session(SessionCommand),
 }
 
 /// Command flags, named as in Redis.

@@ -194,10 +194,10 @@ fn add_deadline(out: &mut Vec<Bytes>, deadline: Deadline) {
 }
 
 fn add_conditions(out: &mut Vec<Bytes>, condition: ExpireCondition) {
-    out.extend(condition.absent.then(|| static_arg("NX")));
-    out.extend(condition.present.then(|| static_arg("XX")));
-    out.extend(condition.later.then(|| static_arg("GT")));
-    out.extend(condition.earlier.then(|| static_arg("LT")));
+    out.extend(condition.if_no_ttl.then(|| static_arg("NX")));
+    out.extend(condition.if_has_ttl.then(|| static_arg("XX")));
+    out.extend(condition.if_later.then(|| static_arg("GT")));
+    out.extend(condition.if_earlier.then(|| static_arg("LT")));
 }
 
 #[cfg(test)]

@@ -149,11 +149,11 @@ impl SampleArgs {
 
     /// Returns the number of elements to sample from `collection`.
     pub(crate) fn count(self, collection: &impl Collection) -> Result<usize, Reply> {
-        self.count_among(collection.len(), collection.bytes())
+        self.sample_size(collection.len(), collection.bytes())
     }
 
     /// Returns the number of elements to sample from `len` elements with a total size of `bytes`.
-    pub(crate) fn count_among(self, len: u64, bytes: u64) -> Result<usize, Reply> {
+    pub(crate) fn sample_size(self, len: u64, bytes: u64) -> Result<usize, Reply> {
         if matches!(self.sampling, Sampling::Distinct) || len == 0 {
             return Ok(self.count.min(len).try_into().unwrap_or(usize::MAX));
         }

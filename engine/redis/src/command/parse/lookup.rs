@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::command::metadata::spec::Spec;
 use crate::command::table::TABLE;
-use crate::command::{Command, Reply, Session};
+use crate::command::{Command, Reply, SessionCommand};
 
 /// The index has about eight slots for each command, so that few names need a second probe.
 const SLOT_BITS: u32 = 11;
@@ -82,7 +82,7 @@ pub enum Parsed {
     /// A data command, which the store runs.
     Store(Command),
     /// A command that the connection handles. Its arguments are left untouched.
-    Session(Session),
+    Session(SessionCommand),
 }
 
 /// Parses a command from `args`, which starts with its name. Arguments are moved out of `args` into the command. The error
@@ -275,7 +275,7 @@ mod tests {
         ] {
             match parse(&mut split_args(line)) {
                 Err(reply) => assert_eq!(reply, Reply::wrong_arity(name)),
-                Ok(parsed) => assert_eq!(parsed, Parsed::Session(Session::Ping)),
+                Ok(parsed) => assert_eq!(parsed, Parsed::Session(SessionCommand::Ping)),
             }
         }
     }

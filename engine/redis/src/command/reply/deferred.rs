@@ -7,7 +7,7 @@ use trilith_store::abort::Abort;
 
 use crate::command::{Command, Meta, Pager, Paging, Reply, Scope, Shape, State};
 
-/// Reads are deferred once their transaction retains more memory than this many build increments.
+/// Reads are deferred once their transaction retains more than this multiple of `Limits::increment_bytes`.
 const MAX_RETAINED_INCREMENTS: u64 = 8;
 
 /// A transaction's deferred reads, in reply order.
@@ -23,7 +23,7 @@ pub(crate) fn should_defer(command: &Command, state: &State<'_>) -> bool {
     let is_written = |key: &bytes::Bytes| state.has_written(command.split_database().0, key);
     state.scope.paging != Paging::Never
         && state.retained_bytes()
-            > MAX_RETAINED_INCREMENTS * state.scope.bounds.limits.increment_bytes()
+            > MAX_RETAINED_INCREMENTS * state.scope.params.limits.increment_bytes()
         && !(command.is_write() || command.is_keyspace_wide() || command.touches_any_range())
         && !command.keys().any(is_written)
 }
@@ -31,7 +31,7 @@ pub(crate) fn should_defer(command: &Command, state: &State<'_>) -> bool {
 /// Queues a read for the host to run later, and returns the placeholder for its reply.
 pub(crate) fn defer(command: &Command, state: &mut State<'_>) -> Result<Reply, Abort> {
     state.select(command.split_database().0);
-    // The host must know now whether the reply depends on a deadline. Loading uncached keys to check would fill memory.
+    // The host must know now whether the reply depends on a deadline. Assume so for uncached keys: loading them fills memory.
     for key in command.keys() {
         match state.meta(key) {
             Err(Abort::CacheMiss(_))

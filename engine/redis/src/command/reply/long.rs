@@ -198,10 +198,10 @@ impl Reply {
 
     /// Returns the memory that the reply holds on this node, excluding pages that have not been read yet.
     #[inline]
-    pub fn held_bytes(&self) -> usize {
-        let pair = |(key, value): &(Self, Self)| key.held_bytes() + value.held_bytes();
+    pub fn memory_bytes(&self) -> usize {
+        let pair = |(key, value): &(Self, Self)| key.memory_bytes() + value.memory_bytes();
         match self {
-            Self::Array(items) => items.iter().map(Self::held_bytes).sum(),
+            Self::Array(items) => items.iter().map(Self::memory_bytes).sum(),
             Self::Keyed(pairs) => pairs.iter().map(pair).sum(),
             Self::Long(long) => long.pages.first_page_bytes() as usize,
             Self::Simple(text) | Self::Error(text) => size_of::<Self>() + text.len(),

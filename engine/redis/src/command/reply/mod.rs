@@ -131,7 +131,7 @@ impl Reply {
             Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
                 pairs.iter().map(pair).sum()
             }
-            // Rewording a message must not change which transactions fit in the quota.
+            // Not counted, so that rewording a message cannot change which transactions fit in the quota.
             Self::Simple(_) | Self::Error(_) => 0,
             Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Paged(_) => 0,
             // The first pages may already have been read.

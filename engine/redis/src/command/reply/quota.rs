@@ -24,7 +24,7 @@ impl ReplyQuota {
     pub fn charge(&mut self, reply: &Reply) -> Result<(), Reply> {
         self.used_bytes += reply.logical_bytes();
         match self.used_bytes > self.max_bytes {
-            true => Err(Quota::Memory(self.max_bytes).rejection()),
+            true => Err(Quota::Memory(self.max_bytes).error_reply()),
             false => Ok(()),
         }
     }

@@ -24,7 +24,7 @@ enum Part {
 impl ReplyStream {
     pub fn new(reply: Reply) -> Self {
         Self {
-            buffered_bytes: reply.held_bytes(),
+            buffered_bytes: reply.memory_bytes(),
             remaining: vec![Part::Reply(reply)],
             deferred: Vec::new().into_iter(),
         }
@@ -54,7 +54,7 @@ impl ReplyStream {
                 }
                 Part::Reply(reply) => self.begin(reply, out),
                 Part::Key(key) => {
-                    self.buffered_bytes -= key.held_bytes();
+                    self.buffered_bytes -= key.memory_bytes();
                     out.key(&key);
                 }
                 Part::Pages(long) => return self.write_page(long, out).await,
@@ -84,7 +84,7 @@ impl ReplyStream {
                 self.remaining.push(Part::Pages(long));
             }
             reply => {
-                self.buffered_bytes -= reply.held_bytes();
+                self.buffered_bytes -= reply.memory_bytes();
                 out.reply(&reply);
             }
         }
@@ -94,7 +94,7 @@ impl ReplyStream {
         const CONTEXT: &str = "reading the replies of a transaction";
         let missing = || Error::new(ErrorKind::Failed, CONTEXT, "some are missing");
         let page = long.next().await?.ok_or_else(missing)?;
-        self.buffered_bytes += page.iter().map(Reply::held_bytes).sum::<usize>();
+        self.buffered_bytes += page.iter().map(Reply::memory_bytes).sum::<usize>();
         self.deferred = page.into_iter();
         self.remaining.push(Part::Reply(Reply::Long(long)));
         Ok(())

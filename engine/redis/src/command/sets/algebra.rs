@@ -10,7 +10,7 @@ use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::{
     HANDLE_BYTES, Operator, bulks, bytes_to_combine, count, parse_counted_keys,
 };
-use crate::command::state::Computed;
+use crate::command::state::LargeResult;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::abort::Abort;
 use trilith_store::sorted::{sort_cold_by_key, sort_long};
@@ -211,7 +211,7 @@ fn store(
     };
     let bytes = bytes_to_combine(sets.iter().map(|set| (set.len(), set.bytes())), scanned);
     if let Some(sources) = state.large_sources(bytes, keys)? {
-        let computed = Computed {
+        let computed = LargeResult {
             kind: Type::Set,
             parameters: (),
             pages: pages_of(operator, sets, scanned),

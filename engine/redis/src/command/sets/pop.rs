@@ -59,7 +59,7 @@ fn pop_incrementally(
         pager: Pager::default(),
         random: Random::new(seed),
         sample_size,
-        unread: len,
+        unread_count: len,
     };
     let mut rest_sampler = reply_sampler.clone();
     let popped = move |chunks: &dyn Chunks| loop {
@@ -87,7 +87,7 @@ struct Sampler {
     pager: Pager,
     random: Random,
     sample_size: u64,
-    unread: u64,
+    unread_count: u64,
 }
 
 impl Sampler {
@@ -98,9 +98,9 @@ impl Sampler {
             return Ok(None);
         }
         members.retain(|_| {
-            let is_chosen = self.random.below(self.unread) < self.sample_size;
+            let is_chosen = self.random.below(self.unread_count) < self.sample_size;
             self.sample_size -= u64::from(is_chosen);
-            self.unread = self.unread.saturating_sub(1);
+            self.unread_count = self.unread_count.saturating_sub(1);
             is_chosen == chosen
         });
         Ok(Some(members))

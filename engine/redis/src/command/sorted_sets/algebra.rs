@@ -11,7 +11,7 @@ use crate::archive::rdb::Piece;
 use crate::collection::{Chunks, Merge, Page, ReadPages, Type};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::{HANDLE_BYTES, Operator, bytes_to_combine, count};
-use crate::command::state::Computed;
+use crate::command::state::LargeResult;
 use crate::command::{METERED_SINCE, Reply, State, Stop};
 use crate::double;
 use trilith_store::abort::Abort;
@@ -150,7 +150,7 @@ impl SetOperation {
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
         let options = operands.options?;
         // Older versions logged the command before they rejected this option.
-        if options.has_count_aggregate && state.scope.bounds.semantics < METERED_SINCE {
+        if options.has_count_aggregate && state.scope.params.semantics < METERED_SINCE {
             return Err(Reply::SYNTAX.into());
         }
         let weights = options.weights.iter().copied().chain(repeat(1.0));
@@ -172,7 +172,7 @@ impl SetOperation {
     }
 
     /// The inputs that are read in full. The others are only used for lookups.
-    fn scanned(&self) -> &[(Input, f64)] {
+    fn scanned_inputs(&self) -> &[(Input, f64)] {
         match self.operator {
             Operator::Union => &self.inputs,
             _ => &self.inputs[..1],
@@ -199,7 +199,7 @@ impl SetOperation {
             });
             *score = terms.fold(nan_to_zero(term(*score, self.inputs[index].1)), aggregate);
         }
-        for (input, weight) in &self.inputs[self.scanned().len()..] {
+        for (input, weight) in &self.inputs[self.scanned_inputs().len()..] {
             elements = input.join(chunks, elements, |total, found| match self.operator {
                 Operator::Difference => found.is_none().then_some(total),
                 _ => Some(aggregate(total, term(found?, *weight))),
@@ -211,7 +211,7 @@ impl SetOperation {
     /// The whole result, in order.
     fn elements(&self, chunks: &dyn Chunks) -> Result<Vec<Element>, Abort> {
         let (mut elements, mut merged_len) = (Vec::new(), 0);
-        for (index, (input, _)) in self.scanned().iter().enumerate() {
+        for (index, (input, _)) in self.scanned_inputs().iter().enumerate() {
             elements.append(&mut self.select(chunks, input.all(chunks)?, index)?);
             // Merging periodically keeps memory use proportional to the result, however much the inputs overlap.
             if index > 0 && (elements.len() > 2 * merged_len || index + 1 == self.inputs.len()) {
@@ -230,7 +230,7 @@ impl SetOperation {
     fn into_pages(self) -> impl ReadPages {
         let (mut index, mut position) = (0, Position::default());
         move |chunks: &dyn Chunks| {
-            let Some((input, _)) = self.scanned().get(index) else {
+            let Some((input, _)) = self.scanned_inputs().get(index) else {
                 return Ok(None);
             };
             let (page, next) = input.page(chunks, position)?;
@@ -259,13 +259,13 @@ fn combine(
     };
     let inputs = operation.inputs.iter();
     let sizes = inputs.map(|(input, _)| (input.len(), input.bytes()));
-    let bytes = bytes_to_combine(sizes, operation.scanned().len());
+    let bytes = bytes_to_combine(sizes, operation.scanned_inputs().len());
     let Some(sources) = state.large_sources(bytes, keys)? else {
         return store(key, operation.elements(state)?, state);
     };
     let aggregate = operation.options.aggregate;
     let weights = operation.options.weights.iter().copied().map(f64::to_bits);
-    let computed = Computed {
+    let computed = LargeResult {
         kind: Type::SortedSet,
         parameters: (Vec::from_iter(weights), aggregate as u8),
         merge: Some(aggregate.merge_fn()),

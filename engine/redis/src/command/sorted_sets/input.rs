@@ -51,7 +51,7 @@ impl Input {
     ) -> Result<(Vec<Element>, Position), Abort> {
         let page = match self {
             Self::Sorted(set) => set.page(chunks, &mut (position.rank..set.len()), End::Front)?,
-            Self::Plain(set) => scored(set.page(chunks, &mut position.pager)?),
+            Self::Plain(set) => with_set_score(set.page(chunks, &mut position.pager)?),
         };
         position.rank += page.len() as u64;
         Ok((page, position))
@@ -60,7 +60,7 @@ impl Input {
     pub(super) fn all(&self, chunks: &dyn Chunks) -> Result<Vec<Element>, Abort> {
         match self {
             Self::Sorted(set) => set.range(chunks, 0..set.len()),
-            Self::Plain(set) => set.all(chunks).map(scored),
+            Self::Plain(set) => set.all(chunks).map(with_set_score),
         }
     }
 
@@ -75,7 +75,7 @@ impl Input {
             Self::Sorted(set) => set.scan(chunks, cursor, count),
             Self::Plain(set) => set
                 .scan(chunks, cursor, count)
-                .map(|(cursor, members)| (cursor, scored(members))),
+                .map(|(cursor, members)| (cursor, with_set_score(members))),
         }
     }
 
@@ -104,7 +104,7 @@ impl Input {
     }
 }
 
-fn scored(members: Vec<Bytes>) -> Vec<Element> {
+fn with_set_score(members: Vec<Bytes>) -> Vec<Element> {
     let with_score = |member| (member, SET_SCORE);
     members.into_iter().map(with_score).collect()
 }

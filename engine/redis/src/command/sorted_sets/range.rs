@@ -11,7 +11,7 @@ use crate::collection::{Chunks, End, Page, SortedSet, Type};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::count;
 use crate::command::reply::long::{self, Shape};
-use crate::command::state::Computed;
+use crate::command::state::LargeResult;
 use crate::command::{Reply, State, Stop};
 use trilith_store::abort::Abort;
 
@@ -19,7 +19,7 @@ use trilith_store::abort::Abort;
 const UNLIMITED: i64 = -1;
 
 /// The arguments of ZRANGE, in any of its forms.
-pub struct Selection<'a> {
+pub struct RangeArgs<'a> {
     key: &'a Bytes,
     interval: Interval<'a>,
     from: End,
@@ -41,7 +41,7 @@ fn form_from_name(command: &str) -> Option<(BoundKind, End)> {
 }
 
 /// Parses a key, two bounds, and options if the command's arity allows any.
-pub fn parse<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
+pub fn parse<'a>(args: &mut Args<'a>) -> Result<RangeArgs<'a>, Reply> {
     let (key, start, stop) = (args.take_ref(), args.take_ref(), args.take_ref());
     let (mut by, mut from) = form_from_name(args.command()).unzip();
     let (mut offset, mut count, mut with_scores) = (0, UNLIMITED, false);
@@ -74,7 +74,7 @@ pub fn parse<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
         BoundKind::Rank => offset = 0,
         BoundKind::Score | BoundKind::Member => {}
     }
-    Ok(Selection {
+    Ok(RangeArgs {
         key,
         interval: Interval::parse(by, from, start, stop)?,
         from,
@@ -86,11 +86,11 @@ pub fn parse<'a>(args: &mut Args<'a>) -> Result<Selection<'a>, Reply> {
 }
 
 /// Parses ZRANGESTORE: a destination, then the arguments of ZRANGE.
-pub fn parse_store<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Selection<'a>), Reply> {
+pub fn parse_store<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, RangeArgs<'a>), Reply> {
     Ok((args.take_ref(), parse(args)?))
 }
 
-impl Selection<'_> {
+impl RangeArgs<'_> {
     fn ranks(&self, set: &SortedSet, chunks: &dyn Chunks) -> Result<Range<u64>, Abort> {
         let Range { start, end } = self.interval.ranks(set, chunks)?;
         let skipped = self.offset.min(end - start);
@@ -102,7 +102,7 @@ impl Selection<'_> {
     }
 }
 
-pub fn zrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn zrange(selection: RangeArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(selection.key)?.into_inner();
     let mut remaining = selection.ranks(&set, state)?;
     let (from, with_scores) = (selection.from, selection.with_scores);
@@ -118,14 +118,14 @@ pub fn zrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, 
 }
 
 pub fn zrangestore(
-    (destination, selection): (&Bytes, Selection<'_>),
+    (destination, selection): (&Bytes, RangeArgs<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(selection.key)?.into_inner();
     let mut ranks = selection.ranks(&set, state)?;
     let bytes = set.bytes_at(state, &ranks)?;
     if let Some(sources) = state.large_sources(bytes, std::slice::from_ref(selection.key))? {
-        let computed = Computed {
+        let computed = LargeResult {
             kind: Type::SortedSet,
             parameters: ranks.clone(),
             pages: move |chunks: &dyn Chunks| {
@@ -141,13 +141,13 @@ pub fn zrangestore(
     store(destination, elements, state)
 }
 
-pub fn zcount(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn zcount(selection: RangeArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(selection.key)?;
     let ranks = selection.ranks(&set, state)?;
     Ok(count(ranks.end - ranks.start))
 }
 
-pub fn zremrange(selection: Selection<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub fn zremrange(selection: RangeArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut set = state.open::<SortedSet>(selection.key)?;
     let ranks = selection.ranks(&set, state)?;
     let removed = set.remove_range(state, ranks)?;

@@ -9,20 +9,22 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::collections::{Origin, Target};
 use super::{State, Stop, Value, is_alive};
-use crate::collection::{self, Chunks, Draft, Merge, Namespace, ReadPages, SavedChanges, Type};
+use crate::collection::{
+    self, Chunks, Merge, Namespace, ReadPages, SavedChanges, Type, ValueBuilder,
+};
 use crate::command::incremental::build::{
     BuildIncrement, BuildInput, BuildPlan, BuildStamp, STAMP_CHUNK,
 };
 use crate::command::keyspace::events::{EventKind, SET};
-use crate::command::keyspace::{census_key, garbage_key, internal_key};
+use crate::command::keyspace::{garbage_key, internal_key, range_meta_key};
 use crate::command::parse::elements::NOT_A_SCORE;
-use crate::command::{Census, ListOrder, Placeholder, Reply};
+use crate::command::{ListOrder, Placeholder, RangeMeta, Reply};
 
 /// The keys that a large result is computed from, with their records.
 pub(in crate::command) struct Sources(pub(super) Vec<(Namespace, Bytes, Option<Value>)>);
 
 /// A large result that a command computes page by page.
-pub(in crate::command) struct Computed<H, R> {
+pub(in crate::command) struct LargeResult<H, R> {
     pub kind: Type,
     /// Everything that the result depends on besides the command's name and its sources.
     pub parameters: H,
@@ -64,17 +66,17 @@ impl State<'_> {
 
     /// Whether `bytes` exceeds one increment, and the host supports incremental builds.
     pub(in crate::command) fn should_build(&self, bytes: u64) -> bool {
-        // A flush on this overlay would remove the built value.
+        // No build after a flush on this overlay, because the flush would remove the built value.
         self.builds.is_some()
-            && bytes > self.scope.bounds.limits.increment_bytes()
+            && bytes > self.scope.params.limits.increment_bytes()
             && !self.changes.has_range_deletes()
     }
 
     /// The bytes that identify a source's record. An id that was allocated on this overlay is omitted, because the next run
     /// may allocate another.
     fn identity<'v>(&self, namespace: Namespace, value: &'v Value) -> Result<&'v [u8], Abort> {
-        let census = self.records.get(&census_key(namespace.range))?;
-        let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
+        let range_meta = self.records.get(&range_meta_key(namespace.range))?;
+        let last_id = RangeMeta::decode(range_meta.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
         Ok(match value.id() > Some(last_id) {
             true => &value.bytes[size_of::<u64>()..],
             false => &value.bytes,
@@ -87,7 +89,7 @@ impl State<'_> {
         key: &Bytes,
         deadline_ms: u64,
         sources: Sources,
-        computed: Computed<impl Hash, impl ReadPages + 'static>,
+        computed: LargeResult<impl Hash, impl ReadPages + 'static>,
     ) -> Result<u64, Stop> {
         let input = BuildInput::Pages(Box::new(computed.pages), computed.merge);
         let (namespace, kind) = (self.namespace(key), computed.kind);
@@ -133,7 +135,7 @@ impl State<'_> {
         Sources(sources): Sources,
         parameters: &dyn Parameters,
         input: BuildInput,
-    ) -> Result<Draft, Stop> {
+    ) -> Result<ValueBuilder, Stop> {
         let ids = sources
             .iter()
             .filter_map(|(namespace, _, value)| Some((*namespace, value.as_ref()?.id()?)));
@@ -159,13 +161,13 @@ impl State<'_> {
             .flat_map(|builds| builds.built.iter().enumerate().rev());
         if let Some((index, built)) = candidates.find(|(_, built)| built.fingerprint == fingerprint)
         {
-            let draft = built.draft.clone().ok_or(match input {
+            let builder = built.value.clone().ok_or(match input {
                 BuildInput::Sorted(..) => NOT_A_SCORE,
                 _ => Reply::error("ERR Bad data format"),
             })?;
-            if built.stamp.is_current(self, namespace, draft.id)? {
+            if built.stamp.is_current(self, namespace, builder.id)? {
                 self.builds.get_or_insert_default().built.remove(index);
-                return Ok(draft);
+                return Ok(builder);
             }
         }
         let sources = sources
@@ -188,10 +190,10 @@ impl State<'_> {
         &mut self,
         key: &Bytes,
         deadline_ms: u64,
-        draft: &Draft,
+        builder: &ValueBuilder,
     ) -> Result<(), Stop> {
         let event = self.spec.and_then(|row| row.event).unwrap_or(SET);
-        self.link_as(key, deadline_ms, draft, &[event])
+        self.link_as(key, deadline_ms, builder, &[event])
     }
 
     /// As [`Self::link`], with these events.
@@ -199,31 +201,31 @@ impl State<'_> {
         &mut self,
         key: &Bytes,
         deadline_ms: u64,
-        draft: &Draft,
+        builder: &ValueBuilder,
         events: &[EventKind],
     ) -> Result<(), Stop> {
         let (namespace, mut saved) = (self.namespace(key), SavedChanges::default());
-        if let Some(record) = draft.record.clone() {
+        if let Some(record) = builder.record.clone() {
             if record.is_large {
-                self.remove_marker(namespace.range, &garbage_key(namespace, draft.id))?;
+                self.remove_marker(namespace.range, &garbage_key(namespace, builder.id))?;
                 saved.chunks.push((STAMP_CHUNK, None));
             }
             saved.record = Some(record.clone());
             saved.journal = Placeholder {
                 key: key.clone(),
                 namespace,
-                kind: draft.kind,
+                kind: builder.kind,
                 record,
             }
             .encode();
             let builds = self.builds.get_or_insert_default();
-            builds.linked.push(namespace.range);
+            builds.linked_ranges.push(namespace.range);
         }
         let target = Target {
             deadline_ms,
             ..self.target(key, Origin::Created)
         };
-        self.store(&target, draft.kind, saved, events)
+        self.store(&target, builder.kind, saved, events)
     }
 
     /// Applies a build increment. Returns the value's id, or 0 if the build is no longer valid.
@@ -235,14 +237,14 @@ impl State<'_> {
         let database = increment.database;
         let namespace = Namespace { range, database };
         let mut id = increment.id;
-        if increment.stamp.increments == 0 {
+        if increment.stamp.increment_count == 0 {
             id = self.new_id(range)?;
             self.add_garbage(namespace, id)?;
         } else if !increment.stamp.is_current(self, namespace, id)? {
             return Ok(0);
         }
         let stamp = BuildStamp {
-            increments: increment.stamp.increments.wrapping_add(1),
+            increment_count: increment.stamp.increment_count.wrapping_add(1),
             ..increment.stamp
         };
         let stamp_chunk = (STAMP_CHUNK, Some(stamp.encode()));

@@ -116,7 +116,7 @@ impl State<'_> {
         let expiring = collection.hide_expired(self, self.scope.now_ms)?;
         if expiring.has_expired()
             && collection.is_empty()
-            && self.scope.bounds.semantics >= SEMANTICS_0_3
+            && self.scope.params.semantics >= SEMANTICS_0_3
         {
             self.track_expiry(key, true, None);
             target = self.target(key, Origin::Absent);
@@ -158,8 +158,8 @@ impl State<'_> {
         self.store(&target, C::TYPE, saved, events)
     }
 
-    /// Saves a collection. If only bookkeeping in its chunks has changed, which the AOF omits too, the key's record is not
-    /// rewritten. WATCH and tracking then see no change, and a concurrent script or build may undo the update.
+    /// Saves a collection. If only chunk metadata that the AOF omits has changed (a consumer's seen time), the key's record
+    /// is not rewritten. WATCH and tracking then see no change, and a concurrent script or build may undo the update.
     pub(in crate::command) fn save_bookkeeping<C: Collection>(
         &mut self,
         open: OpenCollection<'_, C>,
@@ -199,7 +199,7 @@ impl State<'_> {
             key: key.clone(),
             seed: self.random.next(),
             has_journal: self.scope.has_journal,
-            has_stand_ins: self.scope.bounds.semantics >= SEMANTICS_0_3,
+            has_dummy_entries: self.scope.params.semantics >= SEMANTICS_0_3,
             ..self.unseeded_context(namespace)
         }
     }
@@ -208,8 +208,8 @@ impl State<'_> {
     pub(super) fn unseeded_context(&self, namespace: Namespace) -> Context {
         Context {
             namespace,
-            limits: self.scope.bounds.limits,
-            is_legacy: self.scope.bounds.semantics < METERED_SINCE,
+            limits: self.scope.params.limits,
+            is_legacy: self.scope.params.semantics < METERED_SINCE,
             ..Context::default()
         }
     }
@@ -239,7 +239,7 @@ impl State<'_> {
         let value = Value::from_record(kind, record, deadline_ms);
         // Members on older versions would store the effects of a script without being able to read them.
         if self.scope.logs_effects
-            && self.scope.bounds.semantics < METERED_SINCE
+            && self.scope.params.semantics < METERED_SINCE
             && value.field_deadline_ms() != 0
         {
             return Err(NOT_UPGRADED.into());
@@ -301,15 +301,15 @@ impl State<'_> {
         let to = self.context(target.namespace, to);
         let (kind, range) = (value.kind, target.namespace.range);
         // The copy borrows this state for reading, so its id is only allocated afterwards.
-        let mut next_id = || Ok(self.census(range)?.last_id + 1);
-        let quota = self.scope.bounds.quota;
+        let mut next_id = || Ok(self.range_meta(range)?.last_id + 1);
+        let quota = self.scope.params.quota;
         let max_bytes = match quota {
             Quota::Memory(_) => usize::MAX,
             Quota::SavedBytes(bytes) => bytes,
         };
         let stored = value.into_collection();
         let copy = collection::copy(kind, self, from, stored, to, max_bytes, &mut next_id)?;
-        let copy = copy.ok_or_else(|| quota.rejection())?;
+        let copy = copy.ok_or_else(|| quota.error_reply())?;
         if copy.record.as_ref().is_some_and(|record| record.is_large) {
             self.new_id(range)?;
         }

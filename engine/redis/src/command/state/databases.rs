@@ -5,31 +5,31 @@ use bytes::Bytes;
 use super::State;
 use crate::collection::Namespace;
 use crate::command::keyspace::{
-    census_key, chunk_bounds, deadline_index_bounds, events, field_deadline_index_bounds,
-    key_record_bounds, split_key,
+    chunk_bounds, deadline_index_bounds, events, field_deadline_index_bounds, key_record_bounds,
+    range_meta_key, split_key,
 };
-use crate::command::{Census, Command, Reply, SEMANTICS_0_3, pattern};
+use crate::command::{Command, RangeMeta, Reply, SEMANTICS_0_3, pattern};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::{Counts, WriteOp};
 use trilith_store::sorted::SortedSet;
 
 impl State<'_> {
-    pub(super) fn census(&self, range: u16) -> Result<Census, Abort> {
-        let record = self.record(&census_key(range))?;
+    pub(super) fn range_meta(&self, range: u16) -> Result<RangeMeta, Abort> {
+        let record = self.record(&range_meta_key(range))?;
         let bytes = record.as_ref().map(|(bytes, _)| &bytes[..]);
-        Ok(Census::decode(bytes)?)
+        Ok(RangeMeta::decode(bytes)?)
     }
 
-    /// Modifies a range's census, and returns the result.
-    pub(super) fn update_census(
+    /// Modifies a range's metadata record, and returns the result.
+    pub(super) fn update_range_meta(
         &mut self,
         range: u16,
-        change: impl FnOnce(&mut Census),
-    ) -> Result<Census, Abort> {
-        let mut census = self.census(range)?;
-        change(&mut census);
-        self.put_plain(&census_key(range), census.encode());
-        Ok(census)
+        change: impl FnOnce(&mut RangeMeta),
+    ) -> Result<RangeMeta, Abort> {
+        let mut range_meta = self.range_meta(range)?;
+        change(&mut range_meta);
+        self.put_plain(&range_meta_key(range), range_meta.encode());
+        Ok(range_meta)
     }
 
     /// Allocates an id that no large collection in the range has.
@@ -38,8 +38,8 @@ impl State<'_> {
     /// index.
     pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Abort> {
         self.ends_blind_writes = true;
-        let census = self.update_census(range, |census| census.last_id += 1)?;
-        Ok(census.last_id)
+        let range_meta = self.update_range_meta(range, |range_meta| range_meta.last_id += 1)?;
+        Ok(range_meta.last_id)
     }
 
     /// Adds `change` to a database's key counts.
@@ -48,11 +48,11 @@ impl State<'_> {
         namespace: Namespace,
         change: Counts,
     ) -> Result<(), Abort> {
-        let part = self.changes.part(namespace.range, namespace.database);
+        let part = self.changes.group(namespace.range, namespace.database);
         part.counts = part.counts.plus(change);
         if namespace.database != 0 && change != Counts::default() {
-            self.update_census(namespace.range, |census| {
-                let counts = &mut census.counts[usize::from(namespace.database)];
+            self.update_range_meta(namespace.range, |range_meta| {
+                let counts = &mut range_meta.counts[usize::from(namespace.database)];
                 *counts = counts.plus(change);
             })?;
         }
@@ -68,7 +68,7 @@ impl State<'_> {
     /// The number of keys in the database, including expired keys that have not been removed yet.
     pub(in crate::command) fn key_count(&self) -> Result<i64, Abort> {
         let keys = self.scope.ranges.clone().map(|range| {
-            let databases = self.census(range)?.database_counts(self.counts(range)?);
+            let databases = self.range_meta(range)?.database_counts(self.counts(range)?);
             Ok(databases[usize::from(self.database)].keys)
         });
         keys.sum()
@@ -120,14 +120,14 @@ impl State<'_> {
 
     /// Removes every key of one database, or of all.
     pub(in crate::command) fn clear(&mut self, database: Option<u8>) -> Result<(), Abort> {
-        if self.scope.bounds.semantics >= SEMANTICS_0_3 {
+        if self.scope.params.semantics >= SEMANTICS_0_3 {
             events::put_flush(&mut self.changes.events, self.scope.ranges.start);
         }
         let mut cleared = Vec::new();
         for range in self.scope.ranges.clone() {
-            let (total, census) = (self.counts(range)?, self.census(range)?);
+            let (total, range_meta) = (self.counts(range)?, self.range_meta(range)?);
             let removed = database.map_or(total, |database| {
-                census.database_counts(total)[usize::from(database)]
+                range_meta.database_counts(total)[usize::from(database)]
             });
             // Most ranges of a small store are empty, and some clients clear the store before each of their tests.
             if removed.keys == 0 {
@@ -140,15 +140,15 @@ impl State<'_> {
                     namespace.database = database;
                     let (start, _) = key_record_bounds(namespace);
                     self.delete_between(&start, &deadline_index_bounds(namespace).1);
-                    if census.has_field_deadlines(database) {
+                    if range_meta.has_field_deadlines(database) {
                         let (start, end) = field_deadline_index_bounds(namespace);
                         self.delete_between(&start, &end);
                     }
-                    if census.last_id > 0 {
+                    if range_meta.last_id > 0 {
                         self.delete_between(&chunk_bounds(namespace).0, &chunk_bounds(namespace).1);
                     }
                 }
-                None => self.clear_range(range, census.last_id)?,
+                None => self.clear_range(range, range_meta.last_id)?,
             }
             cleared.push((range, only_database));
             self.update_counts(namespace, Counts::default().minus(removed))?;
@@ -166,7 +166,7 @@ impl State<'_> {
         self.delete_between(&range.to_be_bytes(), &(range + 1).to_be_bytes());
         if last_id > 0 {
             // Ids are never reused, because a sweep in progress may still refer to them.
-            self.update_census(range, |census| census.last_id = last_id)?;
+            self.update_range_meta(range, |range_meta| range_meta.last_id = last_id)?;
         }
         Ok(())
     }

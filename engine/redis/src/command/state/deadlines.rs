@@ -22,7 +22,8 @@ use trilith_store::record::hash_key;
 
 /// Window lengths, longest first. A deadline uses the longest that is at most half of its remaining TTL.
 const WINDOWS_MS: [u64; 4] = [1 << 21, 1 << 17, 1 << 13, 1 << 9];
-/// Deleting a key leaves its early entry in the index until it is due, so more distant deadlines are indexed exactly.
+/// TTLs of at least this are indexed at their exact deadline, not at the start of a window: deleting a key leaves such an
+/// early index entry in place until it is due.
 const MAX_EARLY_ENTRY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The start of a deadline's window. The key's hash shifts its windows, so that keys do not all become due at once.
@@ -99,7 +100,7 @@ impl State<'_> {
     /// The length of a deadline's window, or `None` if the deadline must be indexed exactly.
     fn window_of(&self, deadline_ms: u64) -> Option<u64> {
         let ttl_ms = deadline_ms.saturating_sub(self.scope.now_ms);
-        if self.scope.bounds.semantics < METERED_SINCE || ttl_ms >= MAX_EARLY_ENTRY_MS {
+        if self.scope.params.semantics < METERED_SINCE || ttl_ms >= MAX_EARLY_ENTRY_MS {
             return None;
         }
         (WINDOWS_MS.into_iter()).find(|window_ms| 2 * window_ms <= ttl_ms)
@@ -128,7 +129,7 @@ impl State<'_> {
     fn add_to_index(&mut self, namespace: Namespace, key: &[u8], at_ms: u64) {
         if at_ms != 0 {
             self.put_plain(&deadline_key(namespace, key, at_ms), Bytes::new());
-            self.tally.record_due(at_ms);
+            self.summary.record_due(at_ms);
         }
     }
 

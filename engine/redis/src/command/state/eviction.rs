@@ -14,14 +14,14 @@ impl State<'_> {
             let record_key = internal_key(namespace, key);
             let deadline_ms = self.record_meta(&record_key)?.map(|meta| meta.deadline_ms);
             if indexed_ms != 0 && deadline_ms != Some(indexed_ms) {
-                // This only corrects the index, so that the entry is not chosen again.
+                // The deadline changed, so this only corrects the index entry, which is then not chosen again.
                 self.expire(key, indexed_ms)?;
                 continue;
             }
 
             if self.remove(namespace, key)? {
                 self.notify_at(namespace, key, ('e', "evicted"), None);
-                self.tally.evicted += 1;
+                self.summary.evicted_keys += 1;
             }
         }
         Ok(())

@@ -66,7 +66,7 @@ impl State<'_> {
         key: &[u8],
         deadline_ms: u64,
     ) -> Result<u64, Abort> {
-        if self.scope.bounds.semantics < SEMANTICS_0_3 {
+        if self.scope.params.semantics < SEMANTICS_0_3 {
             return Ok(deadline_ms);
         }
         let Some((bytes, meta)) = self.transient_record(&internal_key(namespace, key))? else {
@@ -93,7 +93,7 @@ impl State<'_> {
         let now_ms = self.scope.now_ms;
         if is_alive(value.field_deadline_ms(), now_ms)
             || !is_alive(value.deadline_ms, now_ms)
-            || self.scope.bounds.semantics < SEMANTICS_0_3
+            || self.scope.params.semantics < SEMANTICS_0_3
         {
             return Ok(0);
         }
@@ -106,7 +106,7 @@ impl State<'_> {
     pub(super) fn report_expired_hash(&mut self, namespace: Namespace, key: &[u8], fields: u64) {
         self.notify_at(namespace, key, HEXPIRED, None);
         self.notify_at(namespace, key, DELETED, None);
-        self.tally.expired_fields += fields;
+        self.summary.expired_fields += fields;
     }
 
     /// Opens a hash for a write that reads `fields`. Any of them that have expired are removed and reported first.
@@ -118,17 +118,17 @@ impl State<'_> {
     ) -> Result<OpenCollection<'k, Hash>, Stop> {
         let (mut hash, expiring) = self.open_untracked::<Hash>(key)?;
         self.track_expiry(key, expiring.has_expired(), expiring.next_ms);
-        if !expiring.has_expired() || self.scope.bounds.semantics < SEMANTICS_0_3 {
+        if !expiring.has_expired() || self.scope.params.semantics < SEMANTICS_0_3 {
             return Ok(hash);
         }
         if !hash.exists() {
             self.remove(self.namespace(key), key)?;
             return Ok(hash);
         }
-        match hash.remove_hidden(self, fields)? {
+        match hash.remove_if_expired(self, fields)? {
             0 => Ok(hash),
             removed => {
-                self.tally.expired_fields += removed;
+                self.summary.expired_fields += removed;
                 self.save_as(hash, &[HEXPIRED])?;
                 self.open(key)
             }
@@ -137,7 +137,7 @@ impl State<'_> {
 
     /// Counts fields that a command has removed by giving them a deadline in the past.
     pub(in crate::command) fn count_expired_fields(&mut self, fields: u64) {
-        self.tally.expired_fields += fields;
+        self.summary.expired_fields += fields;
     }
 
     /// Opens a hash to read only `fields`, so that the expiry of other fields does not make the read wait for the log.
@@ -166,7 +166,7 @@ impl State<'_> {
 
     #[cold]
     fn mark_expired_field(&mut self, expiring: ElementExpiry) {
-        if expiring.expired <= MAX_FIELDS_REMOVED_BY_READ {
+        if expiring.expired_len <= MAX_FIELDS_REMOVED_BY_READ {
             self.reads.expired_field_ms = Some(expiring.first_ms);
         }
     }
@@ -197,13 +197,15 @@ impl State<'_> {
         if old_ms != 0 {
             let index_key = field_deadline_key(namespace, key, old_ms);
             self.changes.write(&index_key, WriteOp::Delete);
-        } else if !self.census(range)?.has_field_deadlines(database) {
-            self.update_census(range, |census| census.field_deadlines |= 1 << database)?;
+        } else if !self.range_meta(range)?.has_field_deadlines(database) {
+            self.update_range_meta(range, |range_meta| {
+                range_meta.field_deadlines |= 1 << database
+            })?;
             self.ends_blind_writes = true;
         }
         if new_ms != 0 {
             self.put_plain(&field_deadline_key(namespace, key, new_ms), Bytes::new());
-            self.tally.record_due(new_ms);
+            self.summary.record_due(new_ms);
         }
         Ok(())
     }
@@ -212,7 +214,7 @@ impl State<'_> {
     /// hash with more expired fields stays in the index.
     pub(in crate::command) fn expire_fields(&mut self, due: &[(u64, &[u8])]) -> Result<(), Stop> {
         self.prefetch_keys(due.iter().map(|&(_, key)| key))?;
-        let mut budget = self.scope.bounds.limits.increment_bytes();
+        let mut budget = self.scope.params.limits.increment_bytes();
         for &(indexed_ms, key) in due {
             let namespace = self.namespace(key);
             let record = self.record(&internal_key(namespace, key))?;
@@ -230,7 +232,7 @@ impl State<'_> {
                     let mut hash = self.open::<Hash>(&name)?;
                     for field in hash.remove_expired(self, budget.div_ceil(FIELD_COST_BYTES))? {
                         budget = budget.saturating_sub(FIELD_COST_BYTES + field.len() as u64);
-                        self.tally.expired_fields += 1;
+                        self.summary.expired_fields += 1;
                     }
                     self.save_as(hash, &[HEXPIRED])?;
                 }

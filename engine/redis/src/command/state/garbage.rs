@@ -26,15 +26,15 @@ impl State<'_> {
 
     pub(super) fn add_garbage(&mut self, namespace: Namespace, id: u64) -> Result<(), Abort> {
         self.put_garbage_marker(namespace, id, 0);
-        self.update_census(namespace.range, |census| census.garbage += 1)
+        self.update_range_meta(namespace.range, |range_meta| range_meta.garbage_count += 1)
             .map(drop)
     }
 
     /// Removes a garbage marker or a pruning marker.
     pub(super) fn remove_marker(&mut self, range: u16, marker: &[u8]) -> Result<(), Abort> {
         self.changes.write(marker, WriteOp::Delete);
-        self.update_census(range, |census| {
-            census.garbage = census.garbage.saturating_sub(1)
+        self.update_range_meta(range, |range_meta| {
+            range_meta.garbage_count = range_meta.garbage_count.saturating_sub(1)
         })
         .map(drop)
     }
@@ -42,7 +42,7 @@ impl State<'_> {
     fn put_garbage_marker(&mut self, namespace: Namespace, collection: u64, next_chunk: u64) {
         let next = Bytes::copy_from_slice(&next_chunk.to_be_bytes());
         self.put_plain(&garbage_key(namespace, collection), next);
-        self.tally.record_due(0);
+        self.summary.record_due(0);
     }
 
     /// Removes chunks of a collection, if it is marked as garbage.
@@ -71,8 +71,8 @@ impl State<'_> {
         let marker = pruning_key(namespace, key);
         if self.record_meta(&marker)?.is_none() {
             self.put_plain(&marker, Bytes::new());
-            self.update_census(namespace.range, |census| census.garbage += 1)?;
-            self.tally.record_due(self.scope.now_ms);
+            self.update_range_meta(namespace.range, |range_meta| range_meta.garbage_count += 1)?;
+            self.summary.record_due(self.scope.now_ms);
         }
         Ok(())
     }

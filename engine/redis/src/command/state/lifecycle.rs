@@ -1,7 +1,7 @@
 //! Begins, ends and rolls back commands, and their enclosing transactions and scripts.
 
 use super::State;
-use crate::command::entry::payload::{Bounds, Quota};
+use crate::command::entry::payload::{ApplyParams, Quota};
 use crate::command::{Command, Reply, SEMANTICS_0_3, Spec};
 use trilith_store::abort::Abort;
 use trilith_store::ranges::Savepoint;
@@ -12,10 +12,10 @@ pub(in crate::command) struct UndoPoint {
     changes: Savepoint,
     saved_bytes: usize,
     journal_bytes: u64,
-    replies: u64,
-    expired: u64,
+    reply_bytes: u64,
+    expired_keys: u64,
     expired_fields: u64,
-    messages: usize,
+    message_count: usize,
 }
 
 impl State<'_> {
@@ -26,22 +26,22 @@ impl State<'_> {
         command: &Command,
         run: impl FnOnce(&mut Self) -> Result<Reply, Abort>,
     ) -> Result<Reply, Abort> {
-        let before = self.begin_unit(command);
+        let before = self.begin_request(command);
         match run(self) {
             Err(Abort::OverQuota) => {
                 self.undo(before);
-                Ok(self.scope.bounds.quota.rejection())
+                Ok(self.scope.params.quota.error_reply())
             }
             result => result,
         }
     }
 
-    /// Begins an atomic unit: a command, transaction or script.
+    /// Begins a client's request, which is atomic: a command, transaction or script.
     #[inline]
-    pub(in crate::command) fn begin_unit(&mut self, command: &Command) -> UndoPoint {
+    pub(in crate::command) fn begin_request(&mut self, command: &Command) -> UndoPoint {
         if self.meter.quota().is_some() {
             self.meter
-                .allow_arguments(match self.scope.bounds.semantics {
+                .allow_arguments(match self.scope.params.semantics {
                     SEMANTICS_0_3.. => command.argument_bytes(),
                     _ => command.decompressed_argument_bytes(),
                 });
@@ -50,7 +50,7 @@ impl State<'_> {
         self.begin(None)
     }
 
-    /// Begins one command of a unit.
+    /// Begins one command of a request.
     #[inline]
     pub(in crate::command) fn begin(&mut self, spec: Option<&'static Spec>) -> UndoPoint {
         self.spec = spec;
@@ -58,10 +58,10 @@ impl State<'_> {
             changes: self.changes.savepoint(),
             saved_bytes: self.saved_bytes,
             journal_bytes: self.journal_bytes,
-            replies: self.meter.replies,
-            expired: self.tally.expired,
-            expired_fields: self.tally.expired_fields,
-            messages: self.tally.messages,
+            reply_bytes: self.meter.reply_bytes,
+            expired_keys: self.summary.expired_keys,
+            expired_fields: self.summary.expired_fields,
+            message_count: self.summary.message_count,
         }
     }
 
@@ -72,15 +72,15 @@ impl State<'_> {
         self.meter.charge_reply(|| reply.logical_bytes())
     }
 
-    /// Undoes the latest command or unit.
+    /// Undoes the latest command, or the whole transaction or script.
     pub(in crate::command) fn undo(&mut self, to: UndoPoint) {
-        self.changes.undo(to.changes);
+        self.changes.roll_back(to.changes);
         self.saved_bytes = to.saved_bytes;
         self.journal_bytes = to.journal_bytes;
-        self.tally.expired = to.expired;
-        self.tally.expired_fields = to.expired_fields;
-        self.tally.messages = to.messages;
-        self.meter.replies = to.replies;
+        self.summary.expired_keys = to.expired_keys;
+        self.summary.expired_fields = to.expired_fields;
+        self.summary.message_count = to.message_count;
+        self.meter.reply_bytes = to.reply_bytes;
         self.release();
     }
 
@@ -92,7 +92,7 @@ impl State<'_> {
 
     /// Releases the charge for the replies after `since`, which are no longer in memory.
     pub(in crate::command) fn release_replies(&mut self, since: UndoPoint) {
-        self.meter.replies = since.replies;
+        self.meter.reply_bytes = since.reply_bytes;
     }
 
     /// Charges memory that the command is about to allocate and keep until it ends. Records and collection elements are
@@ -106,8 +106,8 @@ impl State<'_> {
     }
 
     /// The semantics, limits and quota that the command runs with.
-    pub(in crate::command) fn bounds(&self) -> Bounds {
-        self.scope.bounds
+    pub(in crate::command) fn params(&self) -> ApplyParams {
+        self.scope.params
     }
 
     /// The memory limit of the command, transaction or script.
@@ -115,14 +115,14 @@ impl State<'_> {
         self.meter.limit()
     }
 
-    /// Grants a chunked string of this size the same allowance as reading an unchunked string.
+    /// Raises the memory limit for a chunked string of this size, as reading an unchunked string would.
     pub(in crate::command) fn allow_value(&self, bytes: u64) {
         self.meter.allow_value(bytes);
     }
 
     /// The memory retained for the reads, writes and replies so far.
     pub fn retained_bytes(&self) -> u64 {
-        self.meter.retained()
+        self.meter.retained_bytes()
     }
 
     /// Checks the total size of the collections saved so far, for an entry from before semantics 4. In such an entry,
@@ -135,14 +135,14 @@ impl State<'_> {
         const RECORD_OVERHEAD_BYTES: usize = 128;
         /// The charge for a value is capped at this length.
         const MAX_CHARGED_BYTES: usize = 4096;
-        let quota @ Quota::SavedBytes(max_bytes) = self.scope.bounds.quota else {
+        let quota @ Quota::SavedBytes(max_bytes) = self.scope.params.quota else {
             return Ok(());
         };
         for len in lengths {
             self.saved_bytes += len.min(MAX_CHARGED_BYTES) + RECORD_OVERHEAD_BYTES;
         }
         match self.saved_bytes > max_bytes {
-            true => Err(quota.rejection()),
+            true => Err(quota.error_reply()),
             false => Ok(()),
         }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use trilith_store::abort::Abort;
 
 use super::builds::Sources;
-use super::{Computed, State, Stop, Value};
+use super::{LargeResult, State, Stop, Value};
 use crate::archive::rdb::Piece;
 use crate::collection::{
     AppendPage, Chunks, Collection, FieldSearch, Hash, LiveFields, Namespace, Page, Pager,
@@ -38,7 +38,7 @@ impl State<'_> {
         value: &Value,
     ) -> Result<Option<LiveFields>, Stop> {
         let has_expired = (1..=self.scope.now_ms).contains(&value.field_deadline_ms());
-        match has_expired && value.is_large && self.scope.bounds.semantics >= SEMANTICS_0_3 {
+        match has_expired && value.is_large && self.scope.params.semantics >= SEMANTICS_0_3 {
             true => self.open_live(key).map(Some),
             false => Ok(None),
         }
@@ -60,7 +60,7 @@ impl State<'_> {
         };
         if is_incremental {
             let sources = Sources(vec![(from.0, from.1.clone(), Some(value))]);
-            let computed = Computed {
+            let computed = LargeResult {
                 kind: Type::Hash,
                 parameters: (),
                 pages,
@@ -83,10 +83,10 @@ impl State<'_> {
         hash: Hash,
         persistent: Option<PersistentFields>,
     ) -> Result<LiveFields, Abort> {
-        if self.scope.bounds.semantics < SEMANTICS_0_3 {
+        if self.scope.params.semantics < SEMANTICS_0_3 {
             return Ok(LiveFields::legacy(hash));
         }
-        if self.is_trial && hash.expired_len() > 0 {
+        if self.may_stop_on_expired && hash.expired_len() > 0 {
             return Err(Abort::OverQuota);
         }
         Ok(LiveFields::new(hash, persistent))
@@ -108,8 +108,8 @@ impl State<'_> {
         };
         let value = Value::from_stored(bytes, meta)?;
         let id = (namespace, value.id().unwrap_or(0));
-        // On two overlays, equal headers can belong to different contents.
-        let is_stored = self.changes.written(&record_key).is_none();
+        // Only a stored header identifies the hash's contents: on two overlays, equal headers can have different contents.
+        let is_stored = self.changes.pending_value(&record_key).is_none();
         let header = is_stored.then_some(value.bytes);
         let (earlier, may_search) = searches.results.get(id);
         if let Some(earlier) = earlier {

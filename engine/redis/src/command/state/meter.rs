@@ -39,11 +39,11 @@ pub(super) struct Meter {
     /// them.
     read_bytes: Cell<u64>,
     /// The size of the data that the running command has decoded and computed.
-    scratch: Cell<u64>,
+    scratch_bytes: Cell<u64>,
     /// The size of the changes of completed commands.
-    written: u64,
+    written_bytes: u64,
     /// The size of completed commands' replies. Replies share their bytes with the records, so they have a separate quota.
-    pub(super) replies: u64,
+    pub(super) reply_bytes: u64,
     /// One copy of each record, however often it is read.
     shared: RefCell<HashMap<Box<[u8]>, Record, foldhash::fast::FixedState>>,
 }
@@ -56,9 +56,9 @@ impl Meter {
             argument_bytes: 0,
             max_value_len: Cell::new(0),
             read_bytes: Cell::new(0),
-            scratch: Cell::new(0),
-            written: 0,
-            replies: 0,
+            scratch_bytes: Cell::new(0),
+            written_bytes: 0,
+            reply_bytes: 0,
             shared: RefCell::default(),
         }
     }
@@ -80,16 +80,16 @@ impl Meter {
     }
 
     /// The memory that completed commands still hold.
-    pub(super) fn retained(&self) -> u64 {
-        self.read_bytes.get() + self.written + self.replies
+    pub(super) fn retained_bytes(&self) -> u64 {
+        self.read_bytes.get() + self.written_bytes + self.reply_bytes
     }
 
     /// Charges memory that the running command is about to allocate.
     #[inline]
     pub(super) fn charge(&self, bytes: u64) -> Result<(), Abort> {
-        let scratch = self.scratch.get().saturating_add(bytes);
-        self.scratch.set(scratch);
-        self.check(scratch.saturating_add(self.read_bytes.get() + self.written))
+        let scratch = self.scratch_bytes.get().saturating_add(bytes);
+        self.scratch_bytes.set(scratch);
+        self.check(scratch.saturating_add(self.read_bytes.get() + self.written_bytes))
     }
 
     /// Charges memory that outlasts the running command.
@@ -105,15 +105,17 @@ impl Meter {
         share: impl FnOnce(u64) -> u64,
         work: impl FnOnce() -> Result<T, Abort>,
     ) -> Result<Option<T>, Abort> {
-        let (read, scratch) = (self.read_bytes.get(), self.scratch.get());
-        let remaining = self.limit().saturating_sub(read + scratch + self.written);
+        let (read, scratch) = (self.read_bytes.get(), self.scratch_bytes.get());
+        let remaining = self
+            .limit()
+            .saturating_sub(read + scratch + self.written_bytes);
         let reserved = scratch + remaining - share(remaining);
-        self.scratch.set(reserved);
+        self.scratch_bytes.set(reserved);
         let result = work().and_then(|value| {
-            let changed = self.scratch.replace(scratch) - reserved;
+            let changed = self.scratch_bytes.replace(scratch) - reserved;
             self.charge(EFFECT_COPIES * changed).map(|()| value)
         });
-        self.scratch.set(scratch);
+        self.scratch_bytes.set(scratch);
         if let Err(Abort::OverQuota) = result {
             self.read_bytes.set(read);
             self.shared.take();
@@ -141,7 +143,7 @@ impl Meter {
     /// Charges for using a value, whether or not that takes memory. This bounds the running time of a command that refers
     /// to one large value many times.
     #[inline]
-    pub(super) fn touch(&self, value: &[u8]) -> Result<(), Abort> {
+    pub(super) fn charge_access(&self, value: &[u8]) -> Result<(), Abort> {
         self.charge(8 + value.len() as u64 / 64)
     }
 
@@ -151,7 +153,7 @@ impl Meter {
         if self.read_bytes.get() >= SHARE_THRESHOLD_BYTES
             && let Some(record) = self.shared.borrow().get(key)
         {
-            self.touch(&record.0)?;
+            self.charge_access(&record.0)?;
             return Ok(Some(record.clone()));
         }
         let record = records.get(key)?;
@@ -173,8 +175,8 @@ impl Meter {
     /// Releases the running command's scratch memory. `written` is the size of all changes so far.
     #[inline]
     pub(super) fn release(&mut self, written: u64) {
-        self.scratch.set(0);
-        self.written = written;
+        self.scratch_bytes.set(0);
+        self.written_bytes = written;
     }
 
     /// Charges a completed command's reply, and checks the quota. Called after [`Self::release`].
@@ -183,8 +185,8 @@ impl Meter {
         if self.quota.is_none() {
             return Ok(());
         }
-        self.replies += reply_bytes();
-        self.check(self.replies)?;
+        self.reply_bytes += reply_bytes();
+        self.check(self.reply_bytes)?;
         self.charge(0)
     }
 }

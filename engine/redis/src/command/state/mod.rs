@@ -29,18 +29,18 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-pub(super) use builds::Computed;
+pub(super) use builds::LargeResult;
 pub use collections::OpenCollection;
 pub(super) use strings::string;
 pub use value::{Meta, Stop, Value};
 pub use written::WrittenChunks;
 
 use self::meter::Meter;
-use super::entry::payload::{Bounds, Quota};
+use super::entry::payload::{ApplyParams, Quota};
 use super::keyspace::events::{self, EventKind};
 use super::keyspace::{InternalKey, internal_key};
 use super::reply::long::{Pager, Paging};
-use super::{BuildState, EntryTally, PubSubMessage, Search, Searches, Spec};
+use super::{BuildState, EntrySummary, PubSubMessage, Search, Searches, Spec};
 use crate::Mode;
 use crate::collection::{ChunkKey, Chunks, Collection, Namespace, Type};
 use trilith_store::abort::Abort;
@@ -59,7 +59,7 @@ pub struct Scope {
     pub seed: u64,
     /// The ranges that keys may be in, and that whole-keyspace commands cover.
     pub ranges: Range<u16>,
-    pub bounds: Bounds,
+    pub params: ApplyParams,
     /// Whether changes are also written as commands for the AOF.
     pub has_journal: bool,
     /// Whether the changes are logged as effects, which makes several more copies of them than applying them does.
@@ -84,7 +84,7 @@ impl Scope {
             now_ms,
             seed,
             ranges,
-            bounds: Bounds::with_quota(Quota::Memory(MIN_COMMAND_BYTES as u64)),
+            params: ApplyParams::with_quota(Quota::Memory(MIN_COMMAND_BYTES as u64)),
             has_journal: false,
             logs_effects: false,
             is_delete_only: false,
@@ -122,12 +122,12 @@ pub struct State<'a> {
     meter: Meter,
     /// The size of the AOF commands, whether or not the AOF is enabled.
     journal_bytes: u64,
-    /// Whether a range may have ceased to be [plain](super::Census::has_only_plain_values).
+    /// Whether a range may have gained [chunks or field deadlines](super::RangeMeta::has_only_plain_values).
     pub(super) ends_blind_writes: bool,
-    pub(super) tally: EntryTally,
+    pub(super) summary: EntrySummary,
     pub reads: ReadSummary,
     /// The ranges in which a key or field was found expired.
-    pub expired_in: SortedSet<u32>,
+    pub ranges_with_expired: SortedSet<u32>,
     /// The pagers of replies that will be read in pages: see [`Reply::Paged`](super::Reply::Paged).
     pub pagers: Vec<Pager>,
     /// Present if the host can build large results incrementally.
@@ -135,7 +135,7 @@ pub struct State<'a> {
     /// Present if the host can search hashes incrementally.
     pub searches: Option<Searches>,
     /// Whether the host discards a reply that depends on expired data, so that the read may end early.
-    pub(super) is_trial: bool,
+    pub(super) may_stop_on_expired: bool,
 }
 
 /// Whether a key with this deadline is unexpired at `now_ms`.
@@ -150,7 +150,7 @@ impl<'a> State<'a> {
             records,
             changes,
             random: Random::new(scope.seed),
-            meter: Meter::new(match scope.bounds.quota {
+            meter: Meter::new(match scope.params.quota {
                 Quota::Memory(bytes) => Some(bytes),
                 Quota::SavedBytes(_) => None,
             }),
@@ -160,13 +160,13 @@ impl<'a> State<'a> {
             spec: None,
             saved_bytes: 0,
             ends_blind_writes: false,
-            tally: EntryTally::default(),
+            summary: EntrySummary::default(),
             reads: ReadSummary::default(),
-            expired_in: SortedSet::new(),
+            ranges_with_expired: SortedSet::new(),
             pagers: Vec::new(),
             builds: None,
             searches: None,
-            is_trial: false,
+            may_stop_on_expired: false,
         }
     }
 
@@ -207,7 +207,7 @@ impl<'a> State<'a> {
             ..self.namespace(key)
         };
         let record_key = internal_key(namespace, key);
-        self.changes.written(&record_key).is_some()
+        self.changes.pending_value(&record_key).is_some()
     }
 
     /// The record of `key`, if the key is alive.
@@ -269,7 +269,7 @@ impl<'a> State<'a> {
     pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Abort> {
         let namespace = self.namespace(key);
         let record_key = internal_key(namespace, key);
-        let mut found = match self.changes.written(&record_key) {
+        let mut found = match self.changes.pending_value(&record_key) {
             Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
             None => self.records.value_len(&record_key)?,
         };
@@ -311,7 +311,8 @@ impl<'a> State<'a> {
     #[cold]
     fn mark_expired(&mut self, key: &[u8]) {
         self.reads.has_expired = true;
-        self.expired_in.insert(self.namespace(key).range.into());
+        self.ranges_with_expired
+            .insert(self.namespace(key).range.into());
     }
 
     #[inline]
@@ -335,9 +336,9 @@ impl<'a> State<'a> {
     }
 
     fn record(&self, record_key: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
-        match self.changes.written(record_key) {
+        match self.changes.pending_value(record_key) {
             Some(Some((value, meta))) => {
-                self.meter.touch(value)?;
+                self.meter.charge_access(value)?;
                 Ok(Some((value.clone(), meta)))
             }
             Some(None) => Ok(None),
@@ -347,7 +348,7 @@ impl<'a> State<'a> {
 
     /// As [`Self::record`], for a record that is only inspected, and so is not charged.
     fn transient_record(&self, record_key: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Abort> {
-        match self.changes.written(record_key) {
+        match self.changes.pending_value(record_key) {
             Some(written) => Ok(written.map(|(value, meta)| (value.clone(), meta))),
             None => self.records.get(record_key),
         }
@@ -355,7 +356,7 @@ impl<'a> State<'a> {
 
     #[inline]
     fn record_meta(&self, record_key: &[u8]) -> Result<Option<db::Meta>, Abort> {
-        match self.changes.written(record_key) {
+        match self.changes.pending_value(record_key) {
             Some(written) => Ok(written.map(|(_, meta)| meta)),
             None => self.records.meta(record_key),
         }
@@ -369,7 +370,7 @@ impl<'a> State<'a> {
     /// Adds a Pub/Sub message.
     pub(super) fn publish(&mut self, message: &PubSubMessage) {
         events::put_message(&mut self.changes.events, self.scope.ranges.start, message);
-        self.tally.messages += 1;
+        self.summary.message_count += 1;
     }
 
     #[inline]

@@ -10,7 +10,7 @@ use super::collections::Origin;
 use super::{Meta, OpenCollection, State, Stop};
 use crate::archive::rdb::{Piece, stream};
 use crate::collection::{
-    self, Chunks, Collection, Draft, Limits, Page, ReadPages, SavedChanges, Stream, Type,
+    self, Chunks, Collection, Limits, Page, ReadPages, SavedChanges, Stream, Type, ValueBuilder,
 };
 use crate::command::BuildInput;
 use crate::command::keyspace::events::EventKind;
@@ -58,9 +58,9 @@ impl State<'_> {
         if !self.should_build(collection.bytes()) {
             return remove(collection, self).map(Some);
         }
-        // Smaller limits scale the share down, so that tests reach it.
+        // Limits below the default reduce the removal's share of the quota, so that tests can exceed it.
         let scale =
-            Limits::default().increment_bytes() / self.scope.bounds.limits.increment_bytes();
+            Limits::default().increment_bytes() / self.scope.params.limits.increment_bytes();
         // The last quarter is reserved for saving.
         let share = |remaining| remaining / scale / 4 * 3;
         self.meter.attempt(share, || remove(collection, self))
@@ -101,12 +101,12 @@ impl State<'_> {
         key: &Bytes,
         parameters: &dyn Parameters,
         rest: Box<dyn ReadPages>,
-    ) -> Result<(Draft, Meta), Stop> {
+    ) -> Result<(ValueBuilder, Meta), Stop> {
         let sources = self.single_source(key)?;
         let meta = self.meta(key)?.ok_or(Abort::OverQuota)?;
         let input = BuildInput::Pages(rest, None);
-        let draft = self.build(self.namespace(key), meta.kind, sources, parameters, input)?;
-        Ok((draft, meta))
+        let builder = self.build(self.namespace(key), meta.kind, sources, parameters, input)?;
+        Ok((builder, meta))
     }
 
     #[cold]
@@ -114,7 +114,7 @@ impl State<'_> {
         let mut pages = self.pages_of(key)?;
         let (mut sorted, mut is_sorted) = (names.to_vec(), false);
         self.replace_with_remainder(key, len, &names, move |chunks: &dyn Chunks| {
-            // Other writes wait while the command runs, but not while the pages are read.
+            // Sort on the first page rather than up front: the command blocks other writes, and reading pages does not.
             if !std::mem::replace(&mut is_sorted, true) {
                 sort_cold(&mut sorted, Ord::cmp);
             }
@@ -148,11 +148,11 @@ impl State<'_> {
     }
 
     /// The number of unexpired elements. A build keeps expired elements, so that it does not depend on the time.
-    fn visible_len(&self, draft: &Draft) -> Result<u64, Abort> {
-        let (Type::Hash, Some(record)) = (draft.kind, &draft.record) else {
-            return Ok(draft.len);
+    fn visible_len(&self, builder: &ValueBuilder) -> Result<u64, Abort> {
+        let (Type::Hash, Some(record)) = (builder.kind, &builder.record) else {
+            return Ok(builder.len);
         };
-        let mut hash = collection::Hash::open(draft.context.clone(), record.clone())?;
+        let mut hash = collection::Hash::open(builder.context.clone(), record.clone())?;
         hash.hide_expired(self, self.scope.now_ms)?;
         Ok(hash.len())
     }

@@ -118,7 +118,7 @@ fn reads_are_charged_for_what_they_allocate() {
     assert!(store.run(&mget).len() > 500_000);
     assert!(store.run("INCR sparse").contains("not an integer"));
     for line in ["SET sparse 1 GET", "GETEX sparse"] {
-        assert!(parse(line).unwrap().needs_bounds(store.quota));
+        assert!(parse(line).unwrap().needs_params(store.quota));
         assert!(store.run(line).contains("KiB of memory"));
     }
 }

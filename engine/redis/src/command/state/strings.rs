@@ -127,7 +127,7 @@ impl State<'_> {
     ) -> Result<Value, Abort> {
         if value.bytes.len() <= max_bytes
             || !value.is_whole_string()
-            || self.scope.bounds.semantics < METERED_SINCE
+            || self.scope.params.semantics < METERED_SINCE
         {
             return Ok(value);
         }

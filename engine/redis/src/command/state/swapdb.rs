@@ -49,7 +49,7 @@ impl State<'_> {
         for (from, to) in [(first, second), (second, first)] {
             self.select(from);
             if let Some(value) = self.get(key)? {
-                // The chunks of a large collection remain until they are swept.
+                // The value can still be copied after this delete, because its chunks remain until they are swept.
                 self.delete(key)?;
                 taken.push((self.namespace(key), value, to));
             }

@@ -48,7 +48,7 @@ impl State<'_> {
         self.journal(namespace, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
         });
-        let max_bytes = self.scope.bounds.limits.max_unchunked_bytes();
+        let max_bytes = self.scope.params.limits.max_unchunked_bytes();
         let value = self.chunk_if_longer(max_bytes, namespace, value)?;
         self.put_unjournaled(namespace, key, value).map(drop)
     }
@@ -103,7 +103,7 @@ impl State<'_> {
     /// Removes `key` instead of setting it with a deadline in the past. Redis counts that as an expired key.
     pub(in crate::command) fn put_expired(&mut self, key: &[u8]) -> Result<(), Abort> {
         self.delete(key)?;
-        self.tally.expired += 1;
+        self.summary.expired_keys += 1;
         Ok(())
     }
 
@@ -129,7 +129,7 @@ impl State<'_> {
         let event = if deadline_ms == 0 { PERSIST } else { EXPIRE };
         self.notify_at(namespace, key, event, Some(value.kind));
         // A deadline that changes is likely to change again, and each change rewrites the key's record.
-        let limits = self.scope.bounds.limits;
+        let limits = self.scope.params.limits;
         let max_bytes = match value.deadline_ms {
             0 => limits.max_unchunked_bytes(),
             _ => limits.max_edited_bytes(),
@@ -165,17 +165,17 @@ impl State<'_> {
         let is_blind = self.scope.writes_blindly
             && new.is_some()
             && original.is_none()
-            && self.changes.written(&record_key).is_none()
+            && self.changes.pending_value(&record_key).is_none()
             && self.records.is_uncached(&record_key);
         let old = match original {
-            Some(original) if self.changes.written(&record_key).is_none() => Some(original),
+            Some(original) if self.changes.pending_value(&record_key).is_none() => Some(original),
             _ if is_blind => None,
             _ => self.read_old_record(namespace, &record_key, original.is_some())?,
         };
         let old_ms = old.map(|old| old.deadline_ms);
         if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
             self.notify_at(namespace, key, ('x', "expired"), None);
-            self.tally.expired += 1;
+            self.summary.expired_keys += 1;
         } else if let Some(fields @ 1..) = old.map(|old| old.expired_fields) {
             self.report_expired_hash(namespace, key, fields);
         }
@@ -262,8 +262,8 @@ impl State<'_> {
         if !self.scope.has_journal {
             return;
         }
-        self.changes.part(namespace.range, namespace.database);
-        // Every run of commands ends in database 0, so that the AOF can be truncated, or filtered by range, at any point.
+        self.changes.group(namespace.range, namespace.database);
+        // Always switch back to database 0, so that the AOF can be truncated, or filtered by range, at any point.
         encode::in_database(&mut self.changes.journal, namespace.database, commands);
     }
 }

@@ -15,7 +15,7 @@ use crate::command::incremental::build::STAMP_CHUNK;
 #[derive(Default)]
 pub struct WrittenChunks(BTreeMap<ChunkKey, Option<Bytes>>);
 
-struct Layered<'a> {
+struct LayeredChunks<'a> {
     written: &'a WrittenChunks,
     below: &'a dyn Chunks,
 }
@@ -24,7 +24,7 @@ impl WrittenChunks {
     /// Returns a view of these chunks layered over `below`.
     pub fn over<'a>(&'a self, below: &'a dyn Chunks) -> impl Chunks {
         let written = self;
-        Layered { written, below }
+        LayeredChunks { written, below }
     }
 
     /// Converts the chunks to writes. They must all belong to one value.
@@ -43,7 +43,7 @@ impl Hash for WrittenChunks {
     }
 }
 
-impl Chunks for Layered<'_> {
+impl Chunks for LayeredChunks<'_> {
     fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
         let written = self.written.0.get(&key).cloned();
         written.map_or_else(|| self.below.find(key), Ok)

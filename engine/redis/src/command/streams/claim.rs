@@ -7,7 +7,9 @@ use bytes::Bytes;
 use super::pending::idle_ms;
 use super::{CONSUMER_CREATED, c_string, entry_reply, first_ranks, id_reply, ids, open_group};
 use crate::collection::Stream;
-use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, PendingEntry, Position};
+use crate::collection::stream::{
+    ConsumerTimes, Delivery, Entry, Group, Id, PendingEntry, Position,
+};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::state::{OpenCollection, Stop};
 use crate::command::{Reply, State, parse_integer};
@@ -19,7 +21,7 @@ const DEFAULT_COUNT: u64 = 100;
 const MAX_COUNT: u64 = i64::MAX as u64 / 16;
 
 /// The leading arguments of XCLAIM and XAUTOCLAIM.
-pub(crate) struct Claimant<'a> {
+pub(crate) struct ClaimArgs<'a> {
     key: &'a Bytes,
     group: &'a Bytes,
     consumer: &'a Bytes,
@@ -121,7 +123,7 @@ impl Claims {
         state: &mut State<'_>,
     ) -> Result<(), Stop> {
         stream.acknowledge(state, &mut group, &self.deleted)?;
-        let activity = Activity::at(state.now_ms(), !self.claimed.is_empty());
+        let activity = ConsumerTimes::at(state.now_ms(), !self.claimed.is_empty());
         let is_seen = !self.claimed.is_empty() || !stream.is_legacy();
         let is_new =
             is_seen && stream.deliver(state, &mut group, consumer, activity, &self.claimed)?;
@@ -129,20 +131,20 @@ impl Claims {
     }
 }
 
-fn parse_claimant<'a>(args: &mut Args<'a>) -> Claimant<'a> {
-    Claimant {
+fn parse_claim_args<'a>(args: &mut Args<'a>) -> ClaimArgs<'a> {
+    ClaimArgs {
         key: args.take_ref(),
         group: args.take_ref(),
         consumer: args.take_ref(),
     }
 }
 
-pub(crate) fn parse_xclaim<'a>(args: &mut Args<'a>) -> Result<(Claimant<'a>, &'a [Bytes]), Reply> {
-    Ok((parse_claimant(args), args.rest_ref()))
+pub(crate) fn parse_xclaim<'a>(args: &mut Args<'a>) -> Result<(ClaimArgs<'a>, &'a [Bytes]), Reply> {
+    Ok((parse_claim_args(args), args.rest_ref()))
 }
 
 pub(crate) fn xclaim(
-    (claimant, raw_args): (Claimant<'_>, &[Bytes]),
+    (claimant, raw_args): (ClaimArgs<'_>, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (mut stream, mut group) = open_group(claimant.key, claimant.group, "", state)?;
@@ -186,7 +188,7 @@ pub(crate) fn xclaim(
 }
 
 pub(crate) struct AutoClaimArgs<'a> {
-    claimant: Claimant<'a>,
+    claimant: ClaimArgs<'a>,
     options: Options,
     start: Id,
     count: u64,
@@ -195,7 +197,7 @@ pub(crate) struct AutoClaimArgs<'a> {
 pub(crate) fn parse_xautoclaim<'a>(args: &mut Args<'a>) -> Result<AutoClaimArgs<'a>, Reply> {
     const BAD_COUNT: &str = "ERR COUNT must be > 0";
     let mut request = AutoClaimArgs {
-        claimant: parse_claimant(args),
+        claimant: parse_claim_args(args),
         options: Options {
             min_idle_ms: parse_integer_arg(args, "min-idle-time")?,
             ..Options::default()

@@ -6,7 +6,7 @@ use super::pending::{idle_before_ms, idle_ms};
 use super::read::ranks_after;
 use super::{CONSUMER_CREATED, entry_reply, first_ranks, id_reply};
 use crate::collection::Stream;
-use crate::collection::stream::{Activity, Delivery, Entry, Group, Id};
+use crate::collection::stream::{ConsumerTimes, Delivery, Entry, Group, Id};
 use crate::command::state::{OpenCollection, Stop};
 use crate::command::{Reply, State};
 
@@ -54,7 +54,7 @@ impl GroupReader<'_> {
         if position != group.position {
             stream.set_position(state, &mut group, position)?;
         }
-        let activity = Activity::at(time_ms, !deliveries.is_empty());
+        let activity = ConsumerTimes::at(time_ms, !deliveries.is_empty());
         self.save(stream, group, activity, &deliveries, state)?;
         Ok(replies)
     }
@@ -108,7 +108,7 @@ impl GroupReader<'_> {
             deliveries.push(Delivery { id, time_ms, count });
             replies.push(entry_reply(entry));
         }
-        let activity = Activity::at(state.now_ms(), false);
+        let activity = ConsumerTimes::at(state.now_ms(), false);
         self.save(stream, group, activity, &deliveries, state)?;
         Ok(replies)
     }
@@ -117,7 +117,7 @@ impl GroupReader<'_> {
         &self,
         mut stream: OpenCollection<'_, Stream>,
         mut group: Group,
-        activity: Activity,
+        activity: ConsumerTimes,
         deliveries: &[Delivery],
         state: &mut State<'_>,
     ) -> Result<(), Stop> {

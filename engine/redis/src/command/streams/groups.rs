@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{CONSUMER_CREATED, SubcommandArgs, ids, removals};
 use crate::collection::Stream;
-use crate::collection::stream::{Activity, Group, Position};
+use crate::collection::stream::{ConsumerTimes, Group, Position};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements;
 use crate::command::state::{OpenCollection, Stop};
@@ -132,7 +132,7 @@ fn create_consumer(
     if stream.consumer(state, &group, name)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    let activity = Activity::at(state.now_ms(), false);
+    let activity = ConsumerTimes::at(state.now_ms(), false);
     stream.deliver(state, &mut group, name, activity, &[])?;
     Ok(Reply::Int(1))
 }

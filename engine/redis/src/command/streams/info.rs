@@ -2,7 +2,7 @@
 
 use super::{SubcommandArgs, entry_reply, id_reply, open_existing};
 use crate::archive::rdb::stream::MAX_BLOCK_ENTRIES;
-use crate::collection::stream::{Activity, Consumer, Group, PendingEntry};
+use crate::collection::stream::{Consumer, ConsumerTimes, Group, PendingEntry};
 use crate::collection::{Collection, End, Stream};
 use crate::command::parse::args::is_keyword;
 use crate::command::parse::elements;
@@ -42,7 +42,7 @@ struct Info<'a, 's> {
 impl Info<'_, '_> {
     fn consumers(&self, group: &Group) -> Result<Reply, Stop> {
         self.each_consumer(group, |consumer| {
-            let Activity { seen_ms, active_ms } = consumer.activity;
+            let ConsumerTimes { seen_ms, active_ms } = consumer.activity;
             let since = |ms| elements::count(self.state.now_ms().saturating_sub(ms));
             Ok(map_reply([
                 ("name", Reply::Bulk(consumer.name.clone())),
@@ -85,7 +85,7 @@ impl Info<'_, '_> {
 
     fn full_group(&self, group: &Group, count: u64) -> Result<Reply, Stop> {
         let consumers = self.each_consumer(group, |consumer| {
-            let Activity { seen_ms, active_ms } = consumer.activity;
+            let ConsumerTimes { seen_ms, active_ms } = consumer.activity;
             Ok(map_reply([
                 ("name", Reply::Bulk(consumer.name.clone())),
                 ("seen-time", elements::count(seen_ms)),

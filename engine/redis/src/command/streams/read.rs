@@ -139,7 +139,7 @@ pub(crate) fn xread(request: ReadArgs<'_>, state: &mut State<'_>) -> Result<Repl
             served.push((Reply::Bulk(key.clone()), entries));
         }
     }
-    Ok(served_reply(served))
+    Ok(streams_reply(served))
 }
 
 /// An error at a later key undoes the deliveries from earlier ones.
@@ -171,7 +171,7 @@ pub(crate) fn xreadgroup(
             served.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
         }
     }
-    Ok(served_reply(served))
+    Ok(streams_reply(served))
 }
 
 /// The ranks of the first `count` entries after an ID.
@@ -187,7 +187,7 @@ pub(super) fn ranks_after(
     }
 }
 
-fn served_reply(served: Vec<(Reply, Reply)>) -> Reply {
+fn streams_reply(served: Vec<(Reply, Reply)>) -> Reply {
     match served.is_empty() {
         true => Reply::NullArray,
         false => Reply::Keyed(served),

@@ -50,7 +50,7 @@ pub(super) fn entries(
     state.rebuild_stream(key, &[('t', "xdel")], &parameters, &entry_count, edit)
 }
 
-/// Trims ascending runs of ranks, and returns the number of entries removed.
+/// Trims ascending rank ranges, and returns the number of entries removed.
 pub(super) fn trim_in_place(
     stream: &mut Stream,
     runs: &[Range<u64>],

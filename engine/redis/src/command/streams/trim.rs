@@ -93,7 +93,7 @@ impl Trim {
         Ok(removals::trim_in_place(stream, &runs, references, state)?)
     }
 
-    /// The entries to remove, as ascending runs of ranks.
+    /// The entries to remove, as ascending rank ranges.
     fn select(
         &self,
         stream: &Stream,
@@ -112,7 +112,7 @@ impl Trim {
             _ => (0, 0),
         };
         if self.is_approximate && count > 0 {
-            // Redis's blocks are not stored, so their length is estimated from the size of one entry.
+            // Redis trims whole listpacks. Trilith stores none, so their length is estimated from the size of one entry.
             let block_len = match appended {
                 _ if stream.is_legacy() => MAX_BLOCK_ENTRIES,
                 Some(fields) => block_len(fields),

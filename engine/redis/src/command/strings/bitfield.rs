@@ -66,14 +66,14 @@ fn parse_overflow(arg: &[u8]) -> Result<Overflow, Reply> {
 }
 
 /// The arguments of BITFIELD.
-pub(crate) struct Operations<'a> {
+pub(crate) struct BitfieldArgs<'a> {
     key: &'a Bytes,
     fields: Vec<Field>,
     /// The raw arguments that `fields` were parsed from, for the AOF.
     args: &'a [Bytes],
 }
 
-pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<BitfieldArgs<'a>, Reply> {
     let (key, raw_args) = (args.take_ref(), args.rest_ref());
     let args = &mut Args::shared(args.command(), raw_args);
     let mut fields = Vec::new();
@@ -102,7 +102,7 @@ pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, 
             offset,
         });
     }
-    Ok(Operations {
+    Ok(BitfieldArgs {
         key,
         fields,
         args: raw_args,
@@ -110,7 +110,7 @@ pub(crate) fn parse_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, 
 }
 
 /// Like [`parse_bitfield`], but rejects operations that write.
-pub(crate) fn parse_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+pub(crate) fn parse_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<BitfieldArgs<'a>, Reply> {
     let operations = parse_bitfield(args)?;
     if operations.fields.iter().any(Field::writes) {
         return Err(Reply::error(
@@ -120,8 +120,8 @@ pub(crate) fn parse_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a
     Ok(operations)
 }
 
-pub(crate) fn bitfield(operations: Operations<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let Operations { key, fields, args } = operations;
+pub(crate) fn bitfield(operations: BitfieldArgs<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let BitfieldArgs { key, fields, args } = operations;
     let mut string = state.open_string(key)?;
     // The value grows up to the last bit that may be written, even if that write fails.
     let written = fields.iter().filter(|field| field.writes());

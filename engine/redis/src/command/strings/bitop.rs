@@ -8,7 +8,7 @@ use super::length_reply;
 use crate::collection::{ByteString, Chunks, Collection, Page, PagedChunks, Type};
 use crate::command::parse::args::{Args, is_keyword};
 use crate::command::parse::elements::HANDLE_BYTES;
-use crate::command::state::{Computed, Stop};
+use crate::command::state::{LargeResult, Stop};
 use crate::command::{Reply, State, Value};
 use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
 
@@ -54,13 +54,13 @@ impl BitOperation {
     }
 
     /// Whether the operation combines the first source with the union of the others.
-    fn distinguishes_first(self) -> bool {
+    fn is_asymmetric(self) -> bool {
         matches!(self, OnlyFirst | OnlyOthers | FirstAndOther)
     }
 
     /// Removes the duplicates from `keys` that do not affect the result.
     fn dedup_sources(self, keys: &[Bytes]) -> Vec<Bytes> {
-        let (first, others) = keys.split_at(self.distinguishes_first().into());
+        let (first, others) = keys.split_at(self.is_asymmetric().into());
         let mut keys = others.to_vec();
         sort_cold(&mut keys, Ord::cmp);
         let needed = |count: usize| match self {
@@ -84,7 +84,7 @@ pub(crate) fn parse_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Byte
             "ERR BITOP NOT must be called with a single source key.",
         ));
     }
-    if operation.distinguishes_first() && keys.len() < 3 {
+    if operation.is_asymmetric() && keys.len() < 3 {
         let name = operation.name();
         let text = format!("ERR BITOP {name} must be called with at least two source keys.");
         return Err(Reply::Error(text.into()));
@@ -124,7 +124,7 @@ pub(crate) fn bitop(
             offset += part.len();
             Ok((!part.is_empty()).then(|| Page::Bytes(part.into())))
         };
-        let computed = Computed {
+        let computed = LargeResult {
             kind: Type::String,
             parameters: operation as u8,
             pages,
@@ -157,7 +157,7 @@ fn combine(
     // Iterate in reverse, so that the first source is combined with the union of the others.
     for (index, string) in strings.iter().enumerate().rev() {
         let value = string.read(&PagedChunks(chunks), range.clone())?;
-        let is_union = index > 0 && operation.distinguishes_first();
+        let is_union = index > 0 && operation.is_asymmetric();
         let operation = if is_union { Or } else { operation };
         let pairs = result.iter_mut().zip(&value[..]);
         match operation {

@@ -43,7 +43,7 @@ impl Comparison {
     }
 
     /// Evaluates the comparison. A missing key does not equal any operand, including the empty string.
-    fn holds(self, key: &[u8], operand: &[u8], state: &mut State<'_>) -> Result<bool, Stop> {
+    fn evaluate(self, key: &[u8], operand: &[u8], state: &mut State<'_>) -> Result<bool, Stop> {
         let string = state.open_string(key)?;
         let is_equal = match self {
             _ if !string.exists() => false,
@@ -66,7 +66,7 @@ pub(crate) fn set_if(command: &SetIf, state: &mut State<'_>) -> Result<Reply, St
     let (set, comparison) = (&command.set, command.comparison);
     // Redis checks NX before the key's type.
     let fails_nx = set.condition == Condition::Absent && state.meta(&set.key)?.is_some();
-    if !fails_nx && comparison.holds(&set.key, &command.operand, state)? {
+    if !fails_nx && comparison.evaluate(&set.key, &command.operand, state)? {
         strings::set(set, state)
     } else if set.get {
         strings::get(&set.key, state)
@@ -95,7 +95,7 @@ pub(crate) fn delex(
         (Some(meta), [_, _]) if meta.kind != Type::String => return Ok(NOT_A_STRING),
         (Some(_), [name, operand]) => Comparison::from_name(name)
             .ok_or(INVALID_CONDITION)?
-            .holds(key, operand, state)?,
+            .evaluate(key, operand, state)?,
         (meta, _) => meta.is_some(),
     };
     delete_if(should_delete, key, state)
@@ -105,7 +105,7 @@ pub(crate) fn delifeq(
     (key, value): (&Bytes, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    delete_if(Comparison::Equal.holds(key, value, state)?, key, state)
+    delete_if(Comparison::Equal.evaluate(key, value, state)?, key, state)
 }
 
 fn delete_if(should_delete: bool, key: &[u8], state: &mut State<'_>) -> Result<Reply, Stop> {

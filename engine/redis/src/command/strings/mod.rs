@@ -182,7 +182,7 @@ pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop>
 
 #[inline]
 pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
-    // The old value is only read if the command depends on it: a plain SET stays blind.
+    // The old value is only read if the command depends on it: a plain SET remains a blind write.
     let mut old_value = Reply::Null;
     let mut old_deadline_ms = None;
     if set.get {

@@ -1,7 +1,7 @@
 //! The commands on keys of any type.
 
 use super::prelude::*;
-use crate::command::keys::{self, dump, expiry, moving, object, scan_range, sort};
+use crate::command::keys::{self, dump, expiry, object, rename, scan_range, sort};
 use crate::command::parse::args;
 
 const EXPIRE_SYNTAX: &str = "key seconds [NX | XX | GT | LT]";
@@ -9,7 +9,7 @@ const PEXPIRE_SYNTAX: &str = "key milliseconds [NX | XX | GT | LT]";
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
-    Spec { name: "copy", arity: -3, group: Group::Generic, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "6.2.0", complexity: "O(N) in the size of the value", handler: Store(moving::parse_copy), access: &[READ, OVERWRITE], event: Some(('g', "copy_to")),
+    Spec { name: "copy", arity: -3, group: Group::Generic, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "6.2.0", complexity: "O(N) in the size of the value", handler: Store(rename::parse_copy), access: &[READ, OVERWRITE], event: Some(('g', "copy_to")),
         arguments: "source destination [DB destination-db] [REPLACE]", summary: "Copy a value to another key, optionally in another database. Returns 1 if it was copied, otherwise 0.", ..ROW },
     Spec { name: "del", arity: -2, group: Group::Generic, flags: &[Write], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N) for N keys", handler: Store(keys::parse_del), access: &[DELETE_KEY], tips: MULTI_SHARD_SUM,
         arguments: "key [key ...]", summary: "Delete keys. Returns the number of keys deleted.", ..ROW },
@@ -27,7 +27,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key", summary: "Return the Unix time in seconds at which a key expires: -1 if it has no TTL, -2 if it does not exist.", ..ROW },
     Spec { name: "keys", arity: 2, group: Group::Generic, flags: &[ReadOnly, Dangerous], keys: NO_KEY, since: "1.0.0", complexity: "O(N) for N keys in the store", handler: Store(keys::parse_keys), tips: &["request_policy:all_shards", "nondeterministic_output_order"],
         arguments: "pattern", summary: "List every key that matches a glob pattern. Use SCAN to iterate in batches instead.", ..ROW },
-    Spec { name: "move", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(N) in the size of the value", handler: call!(moving::parse_move, moving::move_key), event: Some(('g', "move_to")), removal_event: ('g', "move_from"), semantics: 3,
+    Spec { name: "move", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(N) in the size of the value", handler: call!(rename::parse_move, rename::move_key), event: Some(('g', "move_to")), removal_event: ('g', "move_from"), semantics: 3,
         arguments: "key db", summary: "Move a key into another database, unless it already exists there. Returns 1 if it was moved, otherwise 0.", large_values: LargeValueMode::Builds, ..ROW },
     Spec { name: "object", arity: -2, group: Group::Generic, flags: &[], keys: SECOND_IS_KEY, since: "2.2.3", complexity: "O(1)", handler: call!(object::parse_object, object::object), access: &[READ_METADATA],
         arguments: "subcommand [argument ...]", summary: "Report the size of a value and how Redis would represent it.", ..ROW },
@@ -43,9 +43,9 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key", summary: "Return the remaining TTL of a key in milliseconds: -1 if it has no TTL, -2 if it does not exist.", ..ROW },
     Spec { name: "randomkey", arity: 1, group: Group::Generic, flags: &[ReadOnly], keys: NO_KEY, since: "1.0.0", complexity: "O(log N) for N keys", handler: Store(keys::parse_randomkey), tips: &["request_policy:all_shards", "nondeterministic_output", "response_policy:special"],
         arguments: "", summary: "Return the name of a randomly chosen key, or nil if there are no keys.", ..ROW },
-    Spec { name: "rename", arity: 3, group: Group::Generic, flags: &[Write], keys: TWO_KEYS, since: "1.0.0", complexity: "O(1) within a range, otherwise O(N) in the size of the value", handler: Store(moving::parse_rename), access: &[READ_DELETE, OVERWRITE], event: Some(('g', "rename_to")), removal_event: ('g', "rename_from"),
+    Spec { name: "rename", arity: 3, group: Group::Generic, flags: &[Write], keys: TWO_KEYS, since: "1.0.0", complexity: "O(1) within a range, otherwise O(N) in the size of the value", handler: Store(rename::parse_rename), access: &[READ_DELETE, OVERWRITE], event: Some(('g', "rename_to")), removal_event: ('g', "rename_from"),
         arguments: "key newkey", summary: "Rename a key, replacing any value stored under the new name.", ..ROW },
-    Spec { name: "renamenx", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: TWO_KEYS, since: "1.0.0", complexity: "O(1) within a range, otherwise O(N) in the size of the value", handler: Store(moving::parse_renamenx), access: &[READ_DELETE, CREATE], event: Some(('g', "rename_to")), removal_event: ('g', "rename_from"),
+    Spec { name: "renamenx", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: TWO_KEYS, since: "1.0.0", complexity: "O(1) within a range, otherwise O(N) in the size of the value", handler: Store(rename::parse_renamenx), access: &[READ_DELETE, CREATE], event: Some(('g', "rename_to")), removal_event: ('g', "rename_from"),
         arguments: "key newkey", summary: "Rename a key unless the new name is in use. Returns 1 if it was renamed, otherwise 0.", ..ROW },
     Spec { name: "restore", arity: -4, group: Group::Generic, flags: &[Write, DenyOom, Dangerous], keys: ONE_KEY, since: "2.6.0", complexity: "O(N) in the size of the value", handler: Store(dump::parse_restore), access: &[OVERWRITE], event: Some(('g', "restore")),
         arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", summary: "Create a key from a DUMP payload produced by Trilith or Redis. The TTL is in milliseconds; 0 means no TTL.", ..ROW },

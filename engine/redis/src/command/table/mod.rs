@@ -25,7 +25,7 @@ mod transactions;
 pub use super::metadata::key_positions::{KeyPositions, MovableKeys};
 pub use super::metadata::spec::{Flag, Group, Handler, Spec};
 pub use super::parse::lookup::{Parsed, find, parse, parse_without_key_limit, unknown_command};
-pub use super::session::Session;
+pub use super::session::SessionCommand;
 
 const GROUPS: &[&[Spec]] = &[
     bitmaps::ROWS,

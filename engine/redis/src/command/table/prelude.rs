@@ -14,4 +14,4 @@ pub(super) use crate::command::metadata::spec::Flag::*;
 pub(super) use crate::command::metadata::spec::Handler::{Session as ForSession, Store};
 pub(super) use crate::command::metadata::spec::{Group, LargeValueMode, ROW, Spec};
 pub(super) use crate::command::metadata::subcommands::{Subcommand, row};
-pub(super) use crate::command::session::Session;
+pub(super) use crate::command::session::SessionCommand;

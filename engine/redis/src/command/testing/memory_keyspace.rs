@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::Mode;
 use crate::collection::{Limits, Type};
-use crate::command::entry::payload::{Bounds, Quota};
+use crate::command::entry::payload::{ApplyParams, Quota};
 use crate::command::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
 use crate::command::{Command, Reply, Scope, State, Value, apply};
 use trilith_store::abort::Abort;
@@ -39,9 +39,9 @@ impl MemoryKeyspace {
     ) -> (Reply, Changes) {
         self.runs += 1;
         let scope = Scope {
-            bounds: Bounds {
+            params: ApplyParams {
                 limits: self.limits,
-                ..Bounds::with_quota(quota)
+                ..ApplyParams::with_quota(quota)
             },
             has_journal: true,
             ..Scope::at(Mode::Cluster, now_ms, self.runs)

@@ -105,7 +105,7 @@ mod tests {
             let args: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
             let id = CommandId::new(find(&args[0]).unwrap(), &args);
             let activity = Activity {
-                last: Some(id),
+                last_command: Some(id),
                 queued: Some((2, 10)),
                 watches: 0,
                 query_bytes: 26,

@@ -19,7 +19,7 @@ pub struct LostWrite {
     /// The key that was written.
     pub key: Key,
     /// The register value, the list element, or the count that an increment returned; `None` for a deletion.
-    pub wrote: Option<Value>,
+    pub value: Option<Value>,
 }
 
 /// A read that misses a write that was acknowledged, or observed by another read, before the read began.
@@ -43,7 +43,7 @@ struct KeyHistory<'a> {
     appends: Vec<(OpId, u64)>,
     increments: Vec<(OpId, i64)>,
     reads: Vec<(OpId, Option<&'a Value>)>,
-    /// The invocation event and `effective_by` event of each operation that may have deleted the key.
+    /// For each operation that may have deleted the key, the event numbers of its invocation and of its `effective_by`.
     removals: Vec<(u64, u64)>,
 }
 
@@ -51,7 +51,7 @@ struct Put {
     op: OpId,
     value: Option<u64>,
     invoked: u64,
-    /// The event by which the write took effect; `NEVER` if the outcome is unknown.
+    /// The event number by which the write had taken effect; `NEVER` if the outcome is unknown.
     effective_by: u64,
     acknowledged: bool,
 }
@@ -69,7 +69,13 @@ pub fn lost_writes(
         let Some(value) = final_state.get(&key) else {
             continue;
         };
-        let mut report = |op, wrote| lost.push(LostWrite { op, key, wrote });
+        let mut report = |op, wrote| {
+            lost.push(LostWrite {
+                op,
+                key,
+                value: wrote,
+            })
+        };
         for put in key_history.lost_puts(value.as_ref()) {
             report(put.op, put.value.map(Value::Register));
         }
@@ -180,7 +186,7 @@ fn as_register(value: Option<&Value>) -> Option<u64> {
 impl KeyHistory<'_> {
     /// Returns the latest `effective_by` among the writes of `value`: zero for the initial state, and `None` if no
     /// operation wrote the value.
-    fn written_by(&self, value: Option<u64>) -> Option<u64> {
+    fn last_write_event(&self, value: Option<u64>) -> Option<u64> {
         let writers = self.puts.iter().filter(|put| put.value == value);
         let initial = value.is_none().then_some(0);
         writers.map(|put| put.effective_by).max().max(initial)
@@ -188,7 +194,7 @@ impl KeyHistory<'_> {
 
     fn lost_puts(&self, final_value: Option<&Value>) -> Vec<&Put> {
         // If no operation wrote the final value, every acknowledged write counts as lost.
-        let effective_by = self.written_by(as_register(final_value)).unwrap_or(0);
+        let effective_by = self.last_write_event(as_register(final_value)).unwrap_or(0);
         let is_later = |put: &&Put| put.acknowledged && put.invoked > effective_by;
         self.puts.iter().filter(is_later).collect()
     }

@@ -21,8 +21,8 @@ impl<'a> KeyHistory<'a> {
                 *earliest = ops[*id].returned.min(*earliest);
             }
         }
-        // For each write, the event by which it had certainly taken effect, and the latest invocation among the writes that
-        // had taken effect by then.
+        // For each write: the event number by which it had certainly taken effect, and the latest invocation among all
+        // writes that had taken effect by then.
         let mut completed: Vec<(u64, u64, OpId)> = Vec::new();
         for put in &self.puts {
             // If a value was written twice, a read does not identify the writer.

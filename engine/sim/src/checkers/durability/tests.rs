@@ -65,7 +65,7 @@ fn elements_missing_from_the_final_list_are_lost() {
     assert_eq!(lost(rows(), None), [0, 1]);
     let final_state = SortedMap::from([(200, Some(Value::List(vec![6])))]);
     let reported = lost_writes(&history(rows()), &final_state);
-    assert_eq!(reported[0].wrote, Some(Value::List(vec![5])));
+    assert_eq!(reported[0].value, Some(Value::List(vec![5])));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn keys_without_a_final_read_are_not_checked() {
     let rows = vec![set(0, 1, 0, 5), set(0, 1, 1, 6)];
     let reported = lost_writes(&history(rows), &SortedMap::from([(1, None)]));
     assert_eq!(reported.len(), 1);
-    assert_eq!((reported[0].key, &reported[0].wrote), (1, &register(6)));
+    assert_eq!((reported[0].key, &reported[0].value), (1, &register(6)));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The reference clock for expiry: virtual time, plus the clock steps that a majority of the machines has made.
+//! The reference clock for expiry: virtual time, plus the wall clock steps applied to a majority of the machines.
 
 /// A step of the wall clock.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,7 @@ pub struct Clock<'a> {
 
 impl Clock<'_> {
     /// Returns the minimum and maximum reading of a range's clock during an interval of virtual time.
-    pub(super) fn bounds(&self, from_us: u64, to_us: u64) -> (i128, i128) {
+    pub(super) fn reading_range(&self, from_us: u64, to_us: u64) -> (i128, i128) {
         let is_adopted =
             |step: &&ClockStep| step.adopted_by_us.saturating_add(self.tolerance_us) < from_us;
         let adopted = self.steps.iter().take_while(is_adopted).count();

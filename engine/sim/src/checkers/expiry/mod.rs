@@ -17,31 +17,31 @@ use trilith_store::sorted::{SortedMap, sort_cold};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpiryViolation {
     /// A read found the key absent and a later read found it present, although no write can have happened in between.
-    AliveAgain {
+    Resurrected {
         /// The key that reappeared.
         key: Key,
         /// The read that found the key absent.
-        gone: OpId,
+        absent_read: OpId,
         /// The later read that found the key present.
-        alive: OpId,
+        present_read: OpId,
     },
     /// A read returned a value long past its deadline.
-    Overdue {
+    ExpiredLate {
         /// The key that should have expired.
         key: Key,
         /// The write that set the value and its TTL.
         write: OpId,
         /// The read that returned the expired value.
-        alive: OpId,
+        present_read: OpId,
     },
     /// A read found the key absent long before its deadline.
-    Vanished {
+    ExpiredEarly {
         /// The key that expired early.
         key: Key,
         /// The write whose value should have been returned.
         write: OpId,
         /// The read that found the key absent.
-        gone: OpId,
+        absent_read: OpId,
     },
 }
 
@@ -50,7 +50,7 @@ struct Write {
     /// `None` for a deletion.
     value: Option<u64>,
     invoked: u64,
-    /// The event by which the write took effect; [`NEVER`] if its outcome is unknown and no read observed it.
+    /// The event number by which the write had taken effect; [`NEVER`] if its outcome is unknown and no read observed it.
     effective_by: u64,
     /// `None` if the value does not expire.
     ttl_us: Option<u64>,
@@ -69,7 +69,7 @@ struct KeyHistory {
     reads: Vec<(OpId, Observation)>,
 }
 
-/// Returns the TTL violations. With a tolerance of `u64::MAX`, only [`ExpiryViolation::AliveAgain`] is checked.
+/// Returns the TTL violations. With a tolerance of `u64::MAX`, only [`ExpiryViolation::Resurrected`] is checked.
 pub fn check(history: &History, clock: Clock<'_>) -> Vec<ExpiryViolation> {
     let mut violations = Vec::new();
     for (key, mut key_history) in group_by_key(history) {
@@ -154,7 +154,7 @@ impl KeyHistory {
 
     fn find_resurrections(&self, history: &History, key: Key, found: &mut Vec<ExpiryViolation>) {
         let ops = history.operations();
-        // Sorted by return. Each entry holds the latest invocation so far of a read that found the key absent.
+        // The reads that found the key absent, sorted by return event, each with the latest invocation among them so far.
         let mut absent_reads: Vec<(u64, u64, OpId)> = Vec::new();
         for &(id, observation) in &self.reads {
             if matches!(observation, Observation::Absent) {
@@ -163,13 +163,13 @@ impl KeyHistory {
         }
         sort_cold(&mut absent_reads, Ord::cmp);
         prefix_max(&mut absent_reads);
-        for &(alive, observation) in &self.reads {
+        for &(present_read, observation) in &self.reads {
             let Observation::Present(value) = observation else {
                 continue;
             };
-            let read = &ops[alive];
+            let read = &ops[present_read];
             let before = absent_reads.partition_point(|&(returned, ..)| returned < read.invoked);
-            let Some(&(_, absent_invoked, gone)) = absent_reads[..before].last() else {
+            let Some(&(_, absent_invoked, absent_read)) = absent_reads[..before].last() else {
                 continue;
             };
             let may_be_source = |write: &&Write| {
@@ -179,7 +179,11 @@ impl KeyHistory {
             let writers = self.writes.iter().filter(may_be_source);
             let written_by = writers.map(|write| write.effective_by).max();
             if written_by.is_some_and(|written_by| written_by < absent_invoked) {
-                found.push(ExpiryViolation::AliveAgain { key, gone, alive });
+                found.push(ExpiryViolation::Resurrected {
+                    key,
+                    absent_read,
+                    present_read,
+                });
             }
         }
     }
@@ -203,9 +207,9 @@ impl KeyHistory {
                     let has_expired = |write: &Write| {
                         let end = ops[write.op].reply().and(ops[write.op].returned_at);
                         end.zip(write.ttl_us).is_some_and(|(end, ttl_us)| {
-                            let (_, written) = clock.bounds(ops[write.op].invoked_at, end);
+                            let (_, written) = clock.reading_range(ops[write.op].invoked_at, end);
                             let until = read.returned_at.unwrap_or(u64::MAX);
-                            let (now, _) = clock.bounds(read.invoked_at, until);
+                            let (now, _) = clock.reading_range(read.invoked_at, until);
                             clock.is_later(now, written + i128::from(ttl_us))
                         })
                     };
@@ -213,14 +217,22 @@ impl KeyHistory {
                         && has_expired(first)
                         && writers.all(has_expired)
                     {
-                        let (write, alive) = (first.op, id);
-                        found.push(ExpiryViolation::Overdue { key, write, alive });
+                        let (write, present_read) = (first.op, id);
+                        found.push(ExpiryViolation::ExpiredLate {
+                            key,
+                            write,
+                            present_read,
+                        });
                     }
                 }
                 Observation::Absent => {
-                    let gone = id;
-                    if let Some(write) = self.unexpired_write(history, gone, clock) {
-                        found.push(ExpiryViolation::Vanished { key, write, gone });
+                    let absent_read = id;
+                    if let Some(write) = self.unexpired_write(history, absent_read, clock) {
+                        found.push(ExpiryViolation::ExpiredEarly {
+                            key,
+                            write,
+                            absent_read,
+                        });
                     }
                 }
             }
@@ -233,7 +245,7 @@ impl KeyHistory {
         let read = &ops[read];
         let is_complete = |write: &&Write| write.effective_by < read.invoked;
         let completed = self.writes.iter().filter(is_complete);
-        // Any other write is too late to matter, or is checked separately.
+        // Only the last write that completed before the read is checked, and only if no other write can have replaced it.
         let last = completed.max_by_key(|write| write.invoked)?;
         let replaced = self.writes.iter().any(|write| {
             write.op != last.op
@@ -242,8 +254,8 @@ impl KeyHistory {
         });
         // Consider the whole interval from the write to the read, because a key that expired at any moment stays absent.
         let began = ops[last.op].invoked_at;
-        let (written, _) = clock.bounds(began, ops[last.op].returned_at.unwrap_or(u64::MAX));
-        let (_, latest) = clock.bounds(began, read.returned_at?);
+        let (written, _) = clock.reading_range(began, ops[last.op].returned_at.unwrap_or(u64::MAX));
+        let (_, latest) = clock.reading_range(began, read.returned_at?);
         let ttl_us = last.ttl_us.unwrap_or(u64::MAX);
         let is_unexpired =
             clock.tolerance_us != u64::MAX && clock.is_later(written + i128::from(ttl_us), latest);

@@ -32,11 +32,11 @@ fn violations(rows: Vec<Row>) -> Vec<ExpiryViolation> {
 fn resurrections(rows: Vec<Row>) -> Vec<(OpId, OpId)> {
     let violations = check(&history(rows), steady_clock(u64::MAX));
     let ops = |violation| match violation {
-        ExpiryViolation::AliveAgain {
+        ExpiryViolation::Resurrected {
             key: 0,
-            gone,
-            alive,
-        } => (gone, alive),
+            absent_read,
+            present_read,
+        } => (absent_read, present_read),
         other => panic!("{other:?}"),
     };
     violations.into_iter().map(ops).collect()
@@ -47,7 +47,7 @@ fn timely_expiry_is_accepted() {
     let rows = vec![
         initial_write(),
         get(5 * MS, 6 * MS, 0, Some(5)),
-        ttl(6 * MS, 7 * MS, Ttl::LeftMs(4)),
+        ttl(6 * MS, 7 * MS, Ttl::RemainingMs(4)),
         get(12 * MS, 13 * MS, 0, None),
         ttl(14 * MS, 15 * MS, Ttl::Missing),
     ];
@@ -59,7 +59,7 @@ fn an_expired_key_must_not_reappear() {
     let rows = |later_read| vec![initial_write(), get(20 * MS, 21 * MS, 0, None), later_read];
     let value = get(22 * MS, 23 * MS, 0, Some(5));
     assert_eq!(resurrections(rows(value)), [(1, 2)]);
-    let time_left = ttl(22 * MS, 23 * MS, Ttl::LeftMs(1));
+    let time_left = ttl(22 * MS, 23 * MS, Ttl::RemainingMs(1));
     assert_eq!(resurrections(rows(time_left)), [(1, 2)]);
     let concurrent = get(20 * MS, 23 * MS, 0, Some(5));
     assert_eq!(resurrections(rows(concurrent)), []);
@@ -98,19 +98,19 @@ fn a_rejected_write_does_not_recreate_the_key() {
         ok(0, 1, expiring(5), Reply::Done),
         get(20, 21, 0, None),
         rejected,
-        ttl(24, 25, Ttl::LeftMs(1)),
+        ttl(24, 25, Ttl::RemainingMs(1)),
     ];
     assert_eq!(resurrections(rows), [(1, 3)]);
 }
 
 #[test]
-fn a_value_long_past_its_deadline_is_overdue() {
+fn late_expiry_is_reported() {
     let rows = |at| vec![initial_write(), get(at, at + 1, 0, Some(5))];
     assert_eq!(violations(rows(12 * MS)), []);
-    let overdue = ExpiryViolation::Overdue {
+    let overdue = ExpiryViolation::ExpiredLate {
         key: 0,
         write: 0,
-        alive: 1,
+        present_read: 1,
     };
     assert_eq!(violations(rows(12 * MS + 1)), [overdue]);
     let with_unknown = vec![unknown(0, expiring(5)), get(90 * MS, 91 * MS, 0, Some(5))];
@@ -118,13 +118,13 @@ fn a_value_long_past_its_deadline_is_overdue() {
 }
 
 #[test]
-fn premature_expiry_is_reported_as_vanished() {
+fn early_expiry_is_reported() {
     let rows = |at| vec![initial_write(), get(at - 1, at, 0, None)];
     assert_eq!(violations(rows(9 * MS)), []);
-    let vanished = ExpiryViolation::Vanished {
+    let vanished = ExpiryViolation::ExpiredEarly {
         key: 0,
         write: 0,
-        gone: 1,
+        absent_read: 1,
     };
     assert_eq!(violations(rows(9 * MS - 1)), [vanished]);
     let concurrent = vec![
@@ -145,10 +145,10 @@ fn a_value_overwritten_without_a_ttl_must_not_expire() {
         set(2 * MS, 3 * MS, 0, 6),
         get(50 * MS, 51 * MS, 0, None),
     ];
-    let vanished = ExpiryViolation::Vanished {
+    let vanished = ExpiryViolation::ExpiredEarly {
         key: 0,
         write: 1,
-        gone: 2,
+        absent_read: 2,
     };
     assert_eq!(violations(rows), [vanished]);
 }

@@ -24,7 +24,7 @@ pub(super) enum Action {
     /// The key must have exactly this value.
     Expect(Cell),
     /// The key must not have this value.
-    Differ(Cell),
+    ExpectNot(Cell),
     /// The key must exist.
     Present,
     /// The list must have exactly this length.
@@ -45,7 +45,7 @@ impl Action {
     pub(super) fn writes(self) -> bool {
         match self {
             Self::Put(_) | Self::PutIf(..) | Self::Remove | Self::Incr | Self::Append(_) => true,
-            Self::Expect(_) | Self::Differ(_) | Self::Present => false,
+            Self::Expect(_) | Self::ExpectNot(_) | Self::Present => false,
             Self::Length(_) | Self::AtLeast(_) | Self::Impossible => false,
         }
     }
@@ -59,7 +59,7 @@ impl Action {
     pub(super) fn allows(self, cell: Cell) -> bool {
         match self {
             Self::Expect(expected) => cell == expected,
-            Self::Differ(other) => cell != other,
+            Self::ExpectNot(other) => cell != other,
             Self::Present => cell != Cell::Absent,
             Self::Length(len) => cell.len() == Some(len),
             Self::AtLeast(len) => cell.len().is_some_and(|present| present >= len),
@@ -87,7 +87,7 @@ pub(super) struct KeyProperties<'a> {
     pub(super) has_unique_values: bool,
     pub(super) may_be_deleted: bool,
     /// Whether the key is a counter or a list.
-    grows: bool,
+    is_cumulative: bool,
     /// Whether the key is ever written with a TTL, which excludes it from this check.
     has_ttl: bool,
     /// The longest list that was read, the position of each of its elements, and all its prefixes.
@@ -132,7 +132,8 @@ impl<'a> Slot<'a> {
         }
         for properties in &mut slot.keys {
             // A key that is deleted and recreated repeats its counts and lengths.
-            properties.has_unique_values &= !(properties.grows && properties.may_be_deleted);
+            properties.has_unique_values &=
+                !(properties.is_cumulative && properties.may_be_deleted);
             if properties.has_unique_values {
                 properties.index_longest_list();
             }
@@ -148,7 +149,7 @@ impl<'a> Slot<'a> {
                 key,
                 has_unique_values: true,
                 may_be_deleted: false,
-                grows: false,
+                is_cumulative: false,
                 has_ttl: false,
                 longest_list: &[],
                 positions: FastMap::default(),
@@ -168,7 +169,7 @@ impl<'a> Slot<'a> {
             Op::Set(key, value) | Op::Append(key, value) => {
                 let properties = self.intern(*key);
                 properties.has_unique_values &= written.insert((*key, *value));
-                properties.grows |= matches!(op, Op::Append(..));
+                properties.is_cumulative |= matches!(op, Op::Append(..));
             }
             Op::Cas { key, value, .. } => {
                 let properties = self.intern(*key);
@@ -180,7 +181,7 @@ impl<'a> Slot<'a> {
             Op::Delete(key) => {
                 self.intern(*key).may_be_deleted |= reply != Some(&Reply::Existed(false));
             }
-            Op::Incr(key) => self.intern(*key).grows = true,
+            Op::Incr(key) => self.intern(*key).is_cumulative = true,
             Op::Get(key) => {
                 let properties = self.intern(*key);
                 if let Some(Reply::Value(Some(value))) = reply {
@@ -208,7 +209,7 @@ impl<'a> Slot<'a> {
         } = op
             && reply.is_none()
         {
-            // Outside a transaction, a failed compare-and-swap is equivalent to one that never ran.
+            // Assume that the compare-and-swap succeeded: outside a transaction, a failed one equals one that never ran.
             let expected = Cell::from_value(expected.map(Value::Register).as_ref());
             self.push(*key, Action::Expect(expected), &mut accesses);
             self.push(*key, Action::Put(Cell::Register(*value)), &mut accesses);
@@ -227,7 +228,7 @@ impl<'a> Slot<'a> {
     }
 
     fn compile_into(&self, op: &Op, reply: Option<&Reply>, accesses: &mut Vec<KeyAccess>) {
-        use Action::{Differ, Expect, Impossible, Incr, Present, Put, PutIf, Remove};
+        use Action::{Expect, ExpectNot, Impossible, Incr, Present, Put, PutIf, Remove};
         let mut push = |key: &Key, action| self.push(*key, action, accesses);
         match (op, reply) {
             (Op::Get(key), Some(Reply::Value(value))) => {
@@ -266,7 +267,7 @@ impl<'a> Slot<'a> {
                         push(key, Expect(expected));
                         push(key, Put(value));
                     }
-                    Some(Reply::Swapped(false)) => push(key, Differ(expected)),
+                    Some(Reply::Swapped(false)) => push(key, ExpectNot(expected)),
                     None => push(key, PutIf(expected, value)),
                     Some(_) => push(key, Impossible),
                 }

@@ -44,10 +44,10 @@ pub struct Violation {
     /// The length of the longest prefix that could be linearized.
     pub linearized: usize,
     /// The last operations of that prefix.
-    pub last: Vec<OpId>,
-    /// Operations that cannot be linearized next. The first must be next, because of its return time or because other
-    /// operations observed it.
-    pub stuck: Vec<OpId>,
+    pub prefix_tail: Vec<OpId>,
+    /// The candidates for the next position, none of which can be linearized there. The first has the earliest deadline:
+    /// its own return, or that of an operation that observed it.
+    pub blocked: Vec<OpId>,
     text: String,
 }
 
@@ -143,8 +143,8 @@ fn explain(history: &History, slot: u16, problem: &Problem, dead_end: &DeadEnd) 
         slot,
         keys: problem.keys.iter().map(|info| info.key).collect(),
         linearized: dead_end.linearized,
-        last: dead_end.last.iter().map(|&op| id(op)).collect(),
-        stuck: dead_end.blocked.iter().map(|&(op, _)| id(op)).collect(),
+        prefix_tail: dead_end.last.iter().map(|&op| id(op)).collect(),
+        blocked: dead_end.blocked.iter().map(|&(op, _)| id(op)).collect(),
         text: String::new(),
     };
     // Writing to a string cannot fail.
@@ -166,7 +166,7 @@ fn write_text(
         "slot {}, keys {:?}: not linearizable; {} operations can be ordered, ending with:",
         violation.slot, violation.keys, violation.linearized
     )?;
-    for &op in &violation.last {
+    for &op in &violation.prefix_tail {
         write_op(text, history, op)?;
     }
     writeln!(text, "none of these operations can come next:")?;
@@ -177,7 +177,9 @@ fn write_text(
                 write!(text, "    key {} holds {found}; ", key(access.key))?;
                 match access.action {
                     Action::Expect(cell) => writeln!(text, "the client observed {cell}")?,
-                    Action::Differ(_) => writeln!(text, "the client observed a different value")?,
+                    Action::ExpectNot(_) => {
+                        writeln!(text, "the client observed a different value")?
+                    }
                     Action::Present => writeln!(text, "the client observed that it exists")?,
                     Action::Length(len) => {
                         writeln!(text, "the operation appended to a list of length {len}")?

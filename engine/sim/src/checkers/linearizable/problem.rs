@@ -12,7 +12,7 @@ pub(super) struct TimedOp {
     pub(super) id: OpId,
     pub(super) accesses: Vec<KeyAccess>,
     pub(super) invoked: u64,
-    /// The event by which the operation took effect; [`NEVER`] if it is optional.
+    /// The event number by which the operation had taken effect; [`NEVER`] if it may have had no effect.
     pub(super) deadline: u64,
 }
 
@@ -96,7 +96,7 @@ impl Problem {
         for op in self.ops.iter().filter(|op| op.is_required()) {
             record_reads(op, &mut read_deadlines);
         }
-        // Each round propagates deadlines along chains of dependent writes. Further rounds would only tighten them more.
+        // Each round propagates deadlines along chains of dependent writes. Stopping early is safe: they just stay looser.
         for _ in 0..8 {
             let mut narrowed = false;
             for op in self.ops.iter_mut().rev() {
@@ -121,7 +121,7 @@ impl Problem {
     fn merge_unobserved_values(&mut self) {
         let mut referenced = FastSet::default();
         for access in self.ops.iter().flat_map(|op| &op.accesses) {
-            if let Action::Expect(cell) | Action::Differ(cell) | Action::PutIf(cell, _) =
+            if let Action::Expect(cell) | Action::ExpectNot(cell) | Action::PutIf(cell, _) =
                 access.action
             {
                 referenced.insert((access.key, cell));
@@ -141,7 +141,7 @@ impl Problem {
     fn drop_unobserved_writes(&mut self) {
         let mut sensitive_keys = FastSet::default();
         for access in self.ops.iter().flat_map(|op| &op.accesses) {
-            if let Action::Differ(_) | Action::Present | Action::PutIf(..) = access.action {
+            if let Action::ExpectNot(_) | Action::Present | Action::PutIf(..) = access.action {
                 sensitive_keys.insert(access.key);
             }
         }

@@ -4,8 +4,8 @@
 //! nothing, but it must precede every write that any client sends after the cutoff.
 //!
 //! - If the node replied `UNKNOWN`, the cutoff is the time of the reply.
-//! - Otherwise the cutoff is when both the time bound has passed and the client has disconnected. If a client gives up
-//!   before the bound, the writes that it sends until the bound can therefore be overtaken.
+//! - Otherwise the cutoff is when the write's deadline has passed and the client has disconnected. If a client times out
+//!   before that deadline, the writes that it sends until the deadline can therefore be overtaken.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +22,7 @@ pub enum UnknownCause {
     Disconnected {
         /// The time at which the request was sent. Earlier attempts of the operation certainly had no effect.
         sent_at: u64,
-        /// The total duration of the node's suspensions that ended while the client waited. It extends the bound.
+        /// The total duration of the node's suspensions that ended while the client waited. It extends the deadline.
         suspended_us: u64,
     },
 }
@@ -31,9 +31,9 @@ pub enum UnknownCause {
 #[derive(Clone, Copy, Debug)]
 pub struct Assumptions {
     /// A write is appended within this time of its arrival, or never.
-    pub bound_us: u64,
+    pub max_delay_us: u64,
     /// Whether reads are linearizable and acknowledged writes are durable. If not, only lists reveal the order of writes.
-    pub trusts_reads: bool,
+    pub has_strong_reads: bool,
 }
 
 /// A write that took effect after another write that was sent after its cutoff.
@@ -53,12 +53,12 @@ pub fn check(
     causes: &SortedMap<OpId, UnknownCause>,
     assumptions: Assumptions,
 ) -> Vec<Overtaking> {
-    let writes = WriteIndex::new(history, causes, assumptions.bound_us);
+    let writes = WriteIndex::new(history, causes, assumptions.max_delay_us);
     let mut found = SortedMap::new();
     let mut check_read = |read: OpId, key: Key, value: &Value| {
         let pairs = match value {
             Value::List(elements) => writes.late_elements(key, elements),
-            Value::Register(value) if assumptions.trusts_reads => {
+            Value::Register(value) if assumptions.has_strong_reads => {
                 Vec::from_iter(writes.late_value(key, *value, read))
             }
             Value::Register(_) | Value::Counter(_) => Vec::new(),

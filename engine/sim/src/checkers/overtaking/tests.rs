@@ -2,10 +2,10 @@ use super::super::testing::{Row, append, cas, get, history, list, ok, set};
 use super::UnknownCause::RepliedUnknown;
 use super::*;
 
-const BOUND_US: u64 = 100;
+const MAX_DELAY_US: u64 = 100;
 const ASSUMPTIONS: Assumptions = Assumptions {
-    bound_us: BOUND_US,
-    trusts_reads: true,
+    max_delay_us: MAX_DELAY_US,
+    has_strong_reads: true,
 };
 
 fn disconnected(suspended_us: u64) -> UnknownCause {
@@ -51,21 +51,21 @@ fn a_write_must_not_overtake_writes_sent_after_its_unknown_reply() {
 }
 
 #[test]
-fn a_client_that_gives_up_after_the_bound_is_not_overtaken() {
+fn a_client_that_times_out_after_the_deadline_is_not_overtaken() {
     assert!(is_violation(disconnected(0), 120, 121));
     // The client was still waiting.
     assert!(!is_violation(disconnected(0), 120, 110));
 }
 
 #[test]
-fn a_client_that_gives_up_sooner_can_be_overtaken_until_the_bound() {
+fn a_client_that_times_out_sooner_can_be_overtaken_until_the_deadline() {
     assert!(!is_violation(disconnected(0), 10, 11));
-    assert!(!is_violation(disconnected(0), 10, BOUND_US - 1));
-    assert!(is_violation(disconnected(0), 10, BOUND_US));
+    assert!(!is_violation(disconnected(0), 10, MAX_DELAY_US - 1));
+    assert!(is_violation(disconnected(0), 10, MAX_DELAY_US));
 }
 
 #[test]
-fn a_node_suspension_extends_the_bound() {
+fn a_node_suspension_extends_the_deadline() {
     assert!(!is_violation(disconnected(50), 120, 149));
     assert!(is_violation(disconnected(50), 120, 150));
 }
@@ -99,7 +99,7 @@ fn register_violation_requires_an_acknowledged_later_write() {
 fn only_lists_are_checked_if_reads_may_be_stale() {
     let both = |value| Op::Multi(vec![Op::Set(1, value), Op::Append(2, value)]);
     let done = Reply::Many(vec![Reply::Done, Reply::Length(1)]);
-    let found = |key, value, trusts_reads| {
+    let found = |key, value, has_strong_reads| {
         let scan = Reply::Scan(SortedMap::from([(key, value)]));
         let rows = vec![
             unknown_write(10, both(5)),
@@ -107,7 +107,7 @@ fn only_lists_are_checked_if_reads_may_be_stale() {
             ok(30, 31, Op::Scan, scan),
         ];
         let assumptions = Assumptions {
-            trusts_reads,
+            has_strong_reads,
             ..ASSUMPTIONS
         };
         overtaken(rows, RepliedUnknown, assumptions)

@@ -63,7 +63,7 @@ impl Graph {
     /// Returns a cycle if there is one. It is short, but not always the shortest.
     pub(super) fn short_cycle(&self) -> Option<Cycle> {
         let first = self.shortest_cycle_through(self.transaction_on_cycle()?)?;
-        // That transaction may be incidental, but its cycle passes through those that cause the anomaly.
+        // The first cycle may include irrelevant transactions, so look for a shorter one through each of its members.
         let members = first.iter().take(MAX_SEARCHES);
         let cycles = members.filter_map(|&(id, _)| self.shortest_cycle_through(id));
         cycles.min_by_key(Vec::len)

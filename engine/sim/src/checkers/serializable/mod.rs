@@ -70,7 +70,7 @@ pub struct Transaction {
     /// The reads and appends, in order.
     pub accesses: Vec<Access>,
     /// An acknowledged transaction that precedes this one in the same pipeline, and so must take effect first.
-    pub after: Option<TransactionId>,
+    pub predecessor: Option<TransactionId>,
 }
 
 /// Returns the first anomaly of each kind that was found; none if the history is strictly serializable in an order

@@ -29,7 +29,7 @@ pub(super) fn check<'a>(index: &'a Index<'a>) -> Vec<Anomaly> {
             Err(anomaly) => anomalies.push(anomaly),
         }
     }
-    // A lost write is also a cycle, which would add nothing to its report.
+    // Search for cycles only if nothing else was found: a lost write would be reported again as a cycle.
     if anomalies.is_empty() {
         add_real_time_order(index, &mut graph);
         // The weakest order is added last, so that a reordered pipeline does not mask a worse anomaly.
@@ -162,7 +162,7 @@ fn add_real_time_order(index: &Index<'_>, graph: &mut Graph) {
 fn add_pipeline_order(index: &Index<'_>, dependency: Dependency, graph: &mut Graph) {
     let is_read_only = |id: TransactionId| index.summaries[id].appends.is_empty();
     for (id, _) in index.committed() {
-        if let Some(previous) = index.history[id].after
+        if let Some(previous) = index.history[id].predecessor
             && (is_read_only(previous) && is_read_only(id))
                 == (dependency == Dependency::PipelinedReads)
         {

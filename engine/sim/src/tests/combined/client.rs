@@ -1,7 +1,7 @@
 //! A connection that sends pipelines of commands, transactions and scripts.
 //!
 //! On shared keys the client races with other clients, expiry and eviction. On private keys it compares every reply with
-//! that of a model, which runs each command in memory and without increments.
+//! that of a model, which runs each command in memory and in one step, however large its result.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use super::findings::SharedFindings;
 use super::templates::{Keys, TYPES};
 use crate::TestRuntime;
 use crate::dispatch::{decode, execute_observed};
+use crate::output::Node;
 use crate::scripts::{Behaviour, KILLED, Program, from_args, to_args};
-use crate::wire::Node;
 use crate::workload::{parse_line, split_line};
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::testing::format_reply;

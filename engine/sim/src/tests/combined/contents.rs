@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::records::Records;
 use crate::machine::poll_now;
-use crate::wire::Node;
+use crate::output::Node;
 use crate::workload::parse_line;
 use trilith_redis::command::testing::format_reply;
 use trilith_redis::command::{Command, MemoryKeyspace, Reply};
@@ -97,7 +97,7 @@ fn describe_hash(read: RunCommand<'_>) -> Option<String> {
     })
 }
 
-/// Omits the shape of the tree, and delivery times, which a loader limits to its own clock.
+/// Describes a stream, without its radix tree statistics and its delivery times, which a restore clamps to the current time.
 fn describe_stream(read: RunCommand<'_>) -> String {
     let mut summary = read("XINFO STREAM @");
     if let Reply::Map(fields) = &mut summary {

@@ -13,7 +13,7 @@ use super::contents::Contents;
 use super::findings::SharedFindings;
 use super::restores::load_rdb;
 use crate::TestRuntime;
-use crate::wire::Node;
+use crate::output::Node;
 use trilith_cluster::restore::Sink;
 use trilith_redis::archive::rdb::{EncodeOptions, stream::rewrite_logged};
 use trilith_redis::archiver::ReplicaSnapshot;
@@ -49,7 +49,7 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Applies complete units of the stream, each of which starts in database 0.
+    /// Applies a part of the replication stream. The part must consist of whole transactions, and starts in database 0.
     fn apply(&mut self, mut stream: &[u8]) -> Result<(), String> {
         let mut database = 0;
         while !stream.is_empty() {
@@ -117,7 +117,7 @@ impl Consumer {
     /// Synchronizes, and follows the stream until it has a gap.
     async fn follow(&self) -> Result<()> {
         let archiver = self.node.store().archiver();
-        let gaps = archiver.stream_gaps();
+        let gaps = archiver.stream_gap_count();
         let (snapshot, mut subscription) = archiver.subscribe(MAX_BACKLOG_BYTES).await?;
         let mut offset = subscription.start().await?.offset;
         let (mut replica, mut stream) = (Replica::load(snapshot).await?, Vec::new());
@@ -127,7 +127,7 @@ impl Consumer {
             let len = (probe.start().await?.offset - offset) as usize;
             subscription.read(&mut stream, len).await?;
             let mut expected = Replica::load(snapshot).await?;
-            if archiver.stream_gaps() != gaps {
+            if archiver.stream_gap_count() != gaps {
                 return Ok(());
             }
             let applied = replica.apply(stream.drain(..len).as_slice());

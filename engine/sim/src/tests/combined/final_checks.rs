@@ -13,7 +13,7 @@ use super::run::Run;
 use crate::clients::back_up;
 use crate::eviction::data_limit;
 use crate::machine::{Machine, poll_now};
-use crate::wire::Node;
+use crate::output::Node;
 use trilith_cluster::ring::RangeId;
 use trilith_store::Runtime;
 use trilith_store::storage::faulty::CrashMode;
@@ -35,7 +35,7 @@ impl Run {
         }
         self.simulation.quiesce();
         self.attach_to_new_processes();
-        // Twice, because a gap shows in the AOF's status only once it is written.
+        // Check twice, because missing writes show in the AOF's status only once their gap marker has been written.
         for _ in 0..2 {
             self.wait_until(Self::check_idle);
             self.simulation.run_for(CATCH_UP_MS);
@@ -62,14 +62,14 @@ impl Run {
         for (_, machine, node) in self.running() {
             let aof = node.store().archiver().stats().aof;
             if aof.gap_s.is_some() || aof.write_error.is_some() || aof.base_bytes == 0 {
-                // Otherwise the node would wait up to a minute to rewrite. If it is busy, the next check tries again.
+                // Start the rewrite now instead of in up to a minute. If the archiver is busy, the next check tries again.
                 let _ = node.store().archiver().rewrite_aof();
                 return Err(format!("the AOF is incomplete: {aof:?}"));
             }
             let stored = node.store().ranges().progress();
             for range in self.ranges() {
                 let records = records(node, range);
-                // A replica is destroyed seconds after its removal. Even an empty one may then leave a gap in the AOF.
+                // Wait until removed replicas are destroyed, seconds later. Even an empty one may cause an AOF gap then.
                 let is_stored = stored.contains_key(&range) || !records.keys().is_empty();
                 if is_stored && !machine.has_replica(range) {
                     return Err(format!("a removed replica of range {range} remains"));
@@ -118,11 +118,11 @@ impl Run {
                 findings.check(&format!("{subject} of {}", node.id()), result);
             };
             compare("replica", self.checked_contents(node, read_ms));
-            let disk = || machine.disk.survivor(CrashMode::PowerLoss);
+            let disk = || machine.disk.after_crash(CrashMode::PowerLoss);
             compare("archive", restore(Source::Archive(disk())));
             compare("AOF", restore(Source::Aof(disk())));
             if self.has_total_order() {
-                let mut replicated = self.processes[&index].replicated.lock();
+                let mut replicated = self.processes[&index].replica_data.lock();
                 compare("feed", Ok(Contents::of_model(&mut replicated, read_ms)));
             }
         }

@@ -33,12 +33,12 @@ fn setup_of(seed: u64) -> Setup {
     let mut random = Random::new(seed);
     let is_single = nodes == 1 && scenario == Scenario::Storm;
     let quorum = if is_single { (1, 1, 1) } else { (3, 2, 2) };
-    // This fault changes a replica without a log entry, so its feed and its archive would rightly differ.
+    // `StateRot` changes a replica without a log entry, so its data would not match its replication feed or archive.
     let mut faults = FaultKind::ALL.to_vec();
     faults.retain(|&kind| kind != FaultKind::StateRot);
     // A full disk would otherwise be too rare for short runs.
     faults.extend([FaultKind::Enospc; 3]);
-    // A single node is immune to most faults.
+    // Add more crashes on a single node, where most other faults have no effect.
     faults.extend([FaultKind::Crash; 4].repeat(is_single.into()));
     let other_workloads = u8::from(random.below(4) > 0);
     Setup {
@@ -56,7 +56,7 @@ fn setup_of(seed: u64) -> Setup {
         queues: other_workloads,
         locks: other_workloads,
         transactions: other_workloads,
-        warm: random.coin_flip(),
+        warm_restarts: random.coin_flip(),
         field_ttls: true,
         max_data: 1 << 30,
         ..setup(seed, quorum, &faults)
@@ -99,7 +99,7 @@ fn replicas_backups_archives_and_feeds_agree() {
     let is_long = std::env::var_os("TRILITH_LONG").is_some();
     let count = if is_long { 300 } else { CLUSTERS.len() };
     let counts = check_seeds((first..).take(count)).counts;
-    // A short series of other seeds may lack a rare fault.
+    // Skip the coverage check for a short run from a custom seed, which may lack a rare fault.
     if first != 0 && count == CLUSTERS.len() {
         return;
     }

@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::findings::Findings;
-use crate::wire::Node;
+use crate::output::Node;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::collection::{ChunkKey, Namespace, StoredValue, Type, first_field_deadline};
 use trilith_redis::command::{
-    Census, InternalKeyKind, KEYS_PREFIX_BYTES, STAMP_CHUNK, census_key, deadline_index_bounds,
+    InternalKeyKind, KEYS_PREFIX_BYTES, RangeMeta, STAMP_CHUNK, deadline_index_bounds,
     field_deadline_index_bounds, garbage_marker_bounds, internal_key_kind, pruning_marker_bounds,
-    split_deadline, split_garbage,
+    range_meta_key, split_deadline, split_garbage,
 };
 use trilith_store::Range;
 
-type Bounds = ([u8; KEYS_PREFIX_BYTES], [u8; KEYS_PREFIX_BYTES]);
+type KeyBounds = ([u8; KEYS_PREFIX_BYTES], [u8; KEYS_PREFIX_BYTES]);
 
 struct Key {
     namespace: Namespace,
@@ -41,7 +41,7 @@ pub(super) struct Records {
     keys: Vec<Key>,
     /// The size of each chunk.
     chunks: Vec<(ChunkKey, u64)>,
-    /// The census, the deadline indexes and the garbage markers.
+    /// The range's counters, the deadline indexes and the garbage markers.
     others: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
@@ -81,7 +81,7 @@ impl Records {
             .collect()
     }
 
-    fn within(&self, (start, end): Bounds) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
+    fn within(&self, (start, end): KeyBounds) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
         self.others.range(start.to_vec()..end.to_vec())
     }
 
@@ -103,13 +103,13 @@ impl Records {
         findings.count("incremental removal", pruning.count() as u64);
     }
 
-    /// Checks the invariants that hold between any two entries.
+    /// Checks the invariants that must hold after every applied log entry.
     pub(super) fn check(&self) -> Result<(), String> {
-        let census = self.others.get(&census_key(self.range)[..]);
-        let census = Census::decode(census.map(Vec::as_slice)).unwrap();
+        let range_meta = self.others.get(&range_meta_key(self.range)[..]);
+        let range_meta = RangeMeta::decode(range_meta.map(Vec::as_slice)).unwrap();
         let markers = self.garbage_markers();
-        if census.garbage != markers {
-            return Err(format!("{markers} garbage markers, but {census:?}"));
+        if range_meta.garbage_count != markers {
+            return Err(format!("{markers} garbage markers, but {range_meta:?}"));
         }
         self.check_chunks()?;
         self.keys.iter().try_for_each(|key| {
@@ -149,8 +149,8 @@ impl Records {
         }
     }
 
-    /// The sweep finds a deadline only if the index lists the key at that time or earlier.
-    fn check_index(&self, key: &Key, index: Bounds, deadline_ms: u64) -> Result<(), String> {
+    /// Checks that the expiry index lists the key at or before its deadline. Otherwise active expiry would miss it.
+    fn check_index(&self, key: &Key, index: KeyBounds, deadline_ms: u64) -> Result<(), String> {
         let name = &key.name;
         let mut entries = self
             .within(index)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::contents::Contents;
 use super::records::Records;
 use crate::TestRuntime;
-use crate::wire::Node;
+use crate::output::Node;
 use trilith_cluster::restore::{self, AofDir, NewNode, Options, Recovery, ScanDepth, Sink};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers, StartMode};
@@ -43,7 +43,7 @@ impl Source {
     /// Restores a node whose clock shows `now_ms`, and returns its contents as of `read_ms`.
     pub(super) fn restore(self, mode: Mode, now_ms: u64, read_ms: u64) -> Result<Contents, String> {
         let runtime = TestRuntime::new(now_ms);
-        runtime.skew_wall(now_ms as i64 - runtime.wall_ms() as i64);
+        runtime.step_wall_clock(now_ms as i64 - runtime.wall_ms() as i64);
         let node = runtime.block_on(self.load(mode, &runtime));
         let node = node.map_err(|error| error.to_string())?;
         let mut contents = Contents::default();

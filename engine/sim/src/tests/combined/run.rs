@@ -23,12 +23,12 @@ use trilith_redis::collection::Limits;
 use trilith_redis::command::MemoryKeyspace;
 use trilith_store::random::Random;
 
-/// With these limits, a collection of a hundred elements is built in increments, and a string of 8 kB is chunked.
+/// With these limits, a collection of a hundred elements is written in several log entries, and a string of 8 kB is chunked.
 const TINY_LIMITS: Limits = Limits {
     packed_bytes: 40,
     chunk_bytes: 64,
 };
-/// By then the initial nodes have their cluster map.
+/// The start time of the workload, by which the initial nodes have their cluster map.
 const START_MS: u64 = 300;
 const TICK_MS: u64 = 5;
 
@@ -37,16 +37,16 @@ const TICK_MS: u64 = 5;
 pub(super) struct Process {
     incarnation: u64,
     /// The data of the process's replication feed consumer.
-    pub(super) replicated: Arc<Mutex<MemoryKeyspace>>,
-    /// The sequence number at the last tick, and the sizes that an appended record would change.
-    memtable: (u64, [u64; 3]),
+    pub(super) replica_data: Arc<Mutex<MemoryKeyspace>>,
+    /// The store's sequence number, and its record count, memtable size and flush count, as of the last tick.
+    last_stats: (u64, [u64; 3]),
 }
 
 pub(super) struct Run {
     pub(super) simulation: Simulation,
     pub(super) findings: SharedFindings,
     pub(super) processes: BTreeMap<usize, Process>,
-    /// Each open connection holds a reference.
+    /// Counts the open connections: each holds a reference.
     pub(super) connections: Arc<()>,
     random: Random,
 }
@@ -59,7 +59,7 @@ pub(super) fn options_of(setup: &Setup) -> DriverOptions {
     options.snapshot_part_bytes = 4 << 10;
     options.store.archive = ArchiveOptions {
         aof: true,
-        // A rewrite replaces the commands so far, so some runs must have no rewrites.
+        // Disable AOF rewrites in some runs, because a rewrite discards the appended commands before they are checked.
         rewrite_percent: [0, 100][random.index(2)],
         rewrite_least_bytes: 1 << 20,
         save_every: Some(Duration::from_secs(3)),
@@ -118,7 +118,7 @@ impl Run {
         setup.mode == Mode::Standalone || setup.nodes == 1
     }
 
-    /// Without clients that check their keys, any key may be flushed or evicted.
+    /// Whether any key may be flushed or evicted, which is so if the run has no clients whose keys are checked.
     fn may_lose_any_key(&self) -> bool {
         self.simulation.setup.clients == 0
     }
@@ -138,7 +138,7 @@ impl Run {
             };
             if self.has_total_order() {
                 let (process, findings) = (machine.process.clone(), Arc::clone(&self.findings));
-                let data = Arc::clone(&state.replicated);
+                let data = Arc::clone(&state.replica_data);
                 machine.spawn(|node| {
                     Consumer {
                         node,
@@ -176,7 +176,7 @@ impl Run {
         let (random, connection) = (self.random.fork(), Arc::clone(&self.connections));
         let crosses_slots = self.simulation.setup.mode == Mode::Cluster && self.has_total_order();
         machine.spawn(move |node| async move {
-            // A server does this before it listens. Without a map, a node cannot tell that it holds all slots.
+            // Fetch the cluster map first, as a server does at startup. Without it, a node cannot tell that it has all slots.
             if crosses_slots && node.view().map.is_none() {
                 node.catch_up().await;
             }
@@ -225,7 +225,7 @@ impl Run {
         let policy = policies[self.random.index(policies.len())];
         let evicts = self.random.below(10) == 0;
         for machine in &self.simulation.cluster.machines {
-            // Commands abort on a record that is not in the page cache, and run again.
+            // With cold reads, a command aborts on a page cache miss and is rerun.
             machine.disk.set_cold_reads(self.random.coin_flip());
             if let Some(node) = &machine.node {
                 let bytes = match evicts {
@@ -244,7 +244,7 @@ impl Run {
                 let stats = node.store().db().stats();
                 let bytes = stats.memtable_bytes as u64;
                 let sizes = [stats.records_estimate, bytes, stats.flushes];
-                let before = std::mem::replace(&mut process.memtable, (stats.seq, sizes));
+                let before = std::mem::replace(&mut process.last_stats, (stats.seq, sizes));
                 let is_in_place = stats.seq > before.0 && sizes == before.1 && bytes > 0;
                 let mut findings = self.findings.lock();
                 findings.count("write in place", is_in_place.into());

@@ -13,8 +13,8 @@ use trilith_store::random::Random;
 /// Sorted sets, sets, hashes, lists, streams and strings.
 pub(super) const TYPES: [char; 6] = ['z', 's', 'h', 'l', 'x', 'b'];
 
-/// Templates with these words depend on the time, on the entry's seed or on other databases. When it runs in increments,
-/// DELREF also drops references to entries that were deleted earlier.
+/// Keywords of templates whose replies the model cannot predict. Most depend on the time, the entry's seed or other
+/// databases. DELREF, if split over several log entries, also drops references to stream entries deleted earlier.
 const UNPREDICTABLE: [&str; 4] = ["DELREF", "$ttl", "SPOP", "$db"];
 
 /// The names of some keys of each type.
@@ -79,7 +79,7 @@ fn fill(template: &str, random: &mut Random) -> String {
         let items = (from..from + len).map(|number| text.replace('#', &number.to_string()));
         line = format!("{before}{}{after}", Vec::from_iter(items).join(" "));
     }
-    // Some values expire during a build, and some outlive the run unless the clocks step.
+    // Some values expire while a large result is being written, and some outlive the run unless the clocks are stepped.
     let ttl_ms = [20, 200, 1_000, 10_000_000][random.index(4)];
     let numbers = [
         ("$from", from),

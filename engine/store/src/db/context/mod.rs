@@ -42,7 +42,7 @@ pub struct Policy {
     pub(crate) drops_expired: bool,
     /// Whether to favour small SSTables over fast ones: all use full-size blocks, and even short-lived SSTables are
     /// compressed.
-    pub(crate) saves_space: bool,
+    pub(crate) prefers_small_tables: bool,
 }
 
 /// The handling of entries that do not fit in the WAL because the storage is full.
@@ -50,13 +50,13 @@ pub struct Policy {
 pub(crate) enum OnFull {
     /// Roll the entries back and fail their writes. For embedding programs, which can free space themselves.
     Reject,
-    /// Keep the entries pending until there is space. For nodes, whose clients cannot free any. On a storage that keeps a
-    /// reserve clients can, so the entries are voided instead (`ranges/storage_full.rs`).
+    /// Keep the entries pending until there is space. For nodes, whose clients cannot free any. If the storage keeps a
+    /// space reserve, clients can, so the entries become no-ops instead (`ranges/storage_full.rs`).
     Wait,
 }
 
 /// Returns the error for background work that is interrupted because the store is closing.
-pub fn closing() -> Error {
+pub fn closing_error() -> Error {
     let detail = "the store is closing";
     Error::new(ErrorKind::Closed, "running a background task", detail)
 }
@@ -66,7 +66,7 @@ pub fn closing() -> Error {
 #[derive(Debug, Default)]
 struct Tasks {
     running: AtomicUsize,
-    ended: Signal,
+    exit_signal: Signal,
 }
 
 /// The storage, runtime, options, health and task tracking that a store's components share.
@@ -83,7 +83,7 @@ pub struct Context<S, R> {
     tasks: Arc<Tasks>,
     stopping: AtomicBool,
     /// Notified on state changes, such as entries becoming durable, applied or flushed.
-    changed: Signal,
+    change_signal: Signal,
     /// Wakes sleeping tasks.
     wakeup: Signal,
 }
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
             next_id: AtomicU64::new(manifest.next_object),
             tasks: Arc::default(),
             stopping: AtomicBool::new(false),
-            changed: Signal::default(),
+            change_signal: Signal::default(),
             wakeup: Signal::default(),
         }
     }
@@ -162,12 +162,12 @@ impl<S: Storage, R: Runtime> Context<S, R> {
     /// Wakes the tasks in [`Self::wait_until`]. Call this after changing any state that they may check.
     #[inline]
     pub fn notify(&self) {
-        self.changed.notify();
+        self.change_signal.notify();
     }
 
     /// Waits until `check` returns `Some`. It is re-evaluated after every [`Self::notify`].
     pub fn wait_until<T>(&self, check: impl FnMut() -> Option<T>) -> impl Future<Output = T> {
-        self.changed.wait(check)
+        self.change_signal.wait(check)
     }
 
     /// Spawns a background task, which calls [`Self::notify`] on completion. Closing the store waits for the task.
@@ -188,7 +188,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
             context.notify();
             drop(context);
             tasks.running.fetch_sub(1, SeqCst);
-            tasks.ended.notify();
+            tasks.exit_signal.notify();
         });
     }
 
@@ -218,10 +218,10 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         self.stopping.load(SeqCst)
     }
 
-    /// Fails with [`closing`] if shutdown has been requested.
+    /// Fails with [`closing_error`] if shutdown has been requested.
     pub fn check_running(&self) -> Result<()> {
         match self.is_stopping() {
-            true => Err(closing()),
+            true => Err(closing_error()),
             false => Ok(()),
         }
     }
@@ -229,14 +229,14 @@ impl<S: Storage, R: Runtime> Context<S, R> {
     pub(crate) fn request_stop(&self) {
         self.stopping.store(true, SeqCst);
         self.wakeup.notify();
-        self.changed.notify();
+        self.change_signal.notify();
     }
 
     pub(crate) async fn await_tasks(&self) {
         let _urgent = [Work::Compaction, Work::Copies, Work::Dump, Work::Warm]
             .map(|work| self.runtime.expedite(work));
         let have_ended = || (self.tasks.running.load(SeqCst) == 0).then_some(());
-        self.tasks.ended.wait(have_ended).await;
+        self.tasks.exit_signal.wait(have_ended).await;
     }
 
     /// Removes the output of failed work. Objects that cannot be removed now are removed on the next open.

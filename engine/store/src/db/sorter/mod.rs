@@ -32,9 +32,9 @@ pub struct Sorter<S: Storage, R: Runtime> {
     block_bytes: usize,
     run: Run,
     spilled_runs: usize,
-    /// The scratch file, or `None` while a background task is writing to it. The task hands it back through `returned`.
+    /// The scratch file, or `None` while a background task is writing to it. The task then stores it in `returned_file`.
     file: Option<ScratchFile<S, R>>,
-    returned: Mailbox<Result<ScratchFile<S, R>>>,
+    returned_file: Mailbox<Result<ScratchFile<S, R>>>,
 }
 
 struct ScratchFile<S: Storage, R: Runtime> {
@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
             run: Run::default(),
             spilled_runs: 0,
             file: None,
-            returned: Arc::default(),
+            returned_file: Arc::default(),
         }
     }
 
@@ -87,7 +87,7 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
             return Ok(());
         }
         let mut file = self.take_file().await?;
-        let (returned, block_bytes) = (Arc::clone(&self.returned), self.block_bytes);
+        let (returned, block_bytes) = (Arc::clone(&self.returned_file), self.block_bytes);
         std::mem::swap(&mut file.run, &mut self.run);
         self.spilled_runs += 1;
         self.context.check_running()?;
@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
             Some(file) => Ok(file),
             None if self.spilled_runs == 0 => ScratchFile::create(Arc::clone(&self.context)).await,
             None => {
-                let take = || self.returned.lock().take();
+                let take = || self.returned_file.lock().take();
                 self.context.wait_until(take).await
             }
         }

@@ -15,7 +15,7 @@ use crate::lsm::compaction::below::TablesBelow;
 use crate::lsm::compaction::filter::{Decision, FilterRules, RecordFilter};
 use crate::lsm::compaction::leveled::reclaim::ReclaimRequests;
 use crate::lsm::compaction::split::OutputSplitter;
-use crate::lsm::compaction::{Choice, CompactionOptions, Merge, StoreState, leveled, manual};
+use crate::lsm::compaction::{Compaction, CompactionOptions, Merge, StoreState, leveled, manual};
 use crate::lsm::cursor::Direction::Forward;
 use crate::lsm::cursor::{Cursor, Position};
 use crate::lsm::level_cursor::LevelCursor;
@@ -29,14 +29,14 @@ use crate::signal::Signal;
 use crate::sorted::SortedSet;
 use crate::{Error, MaybeSync, Result, Runtime, Storage, Work};
 
-/// The maximum difference between simultaneous readings of the wall clock.
+/// The maximum skew between two threads' readings of the wall clock.
 const CLOCK_MARGIN_MS: u64 = 1000;
 
 /// The state of the single compaction task.
-pub(super) struct Compactions {
+pub(super) struct CompactionState {
     options: CompactionOptions,
     /// The IDs of corrupt SSTables. They are excluded from compaction, which would fail again and block other merges.
-    corrupt: Mutex<SortedSet<u64>>,
+    corrupt_tables: Mutex<SortedSet<u64>>,
     /// Whether the last check found nothing to compact.
     is_idle: AtomicBool,
     manual: Mutex<Option<ManualCompaction>>,
@@ -51,13 +51,13 @@ struct ManualCompaction {
     now_ms: u64,
 }
 
-impl Compactions {
+impl CompactionState {
     pub(super) fn new(mut options: CompactionOptions, policy: Policy) -> Self {
         // Otherwise an SSTable picked for its expired records would be rewritten forever.
         options.expire &= policy.drops_expired;
         Self {
             options,
-            corrupt: Mutex::default(),
+            corrupt_tables: Mutex::default(),
             is_idle: AtomicBool::new(false),
             manual: Mutex::default(),
             reclaim: Mutex::default(),
@@ -81,9 +81,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(super) fn compaction_options(&self) -> CompactionOptions {
         let options = &self.compactions.options;
         let options = (self.context.budget.live_bytes())
-            .map_or_else(|| options.clone(), |bytes| options.within(bytes));
+            .map_or_else(|| options.clone(), |bytes| options.for_limited_space(bytes));
         match self.context.health.access() {
-            Access::DeleteOnly => options.when_full(),
+            Access::DeleteOnly => options.for_full_disk(),
             _ => options,
         }
     }
@@ -100,13 +100,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn next_compaction(
         &self,
         oldest_ingest: impl Fn() -> Option<u64> + MaybeSync,
-    ) -> Option<Choice> {
+    ) -> Option<Compaction> {
         let next = || {
             if self.context.is_stopping() {
                 return Some(None);
             }
-            let choice = self.choose(self.complete_upto(&oldest_ingest));
-            let is_idle = matches!(choice, Choice::Nothing);
+            let choice = self.choose(self.ingest_horizon(&oldest_ingest));
+            let is_idle = matches!(choice, Compaction::Nothing);
             self.compactions.is_idle.store(is_idle, SeqCst);
             if is_idle {
                 self.context.notify();
@@ -116,20 +116,20 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.compactions.signal.wait(next).await
     }
 
-    /// Picks the next compaction. `complete_upto` must be read before the view: later reservations are newer, and earlier
-    /// ones are either in the view or reflected in `complete_upto`.
-    fn choose(&self, complete_upto: u64) -> Choice {
+    /// Picks the next compaction. The [ingest horizon](Self::ingest_horizon) must be read before the view: sequence numbers
+    /// reserved later are above it, and those reserved earlier are either in the view or reflected in it.
+    fn choose(&self, ingest_horizon: u64) -> Compaction {
         // Lock before taking the view, so that the view contains the SSTables that the requests refer to.
         let mut reclaim = self.compactions.reclaim.lock();
         let (view, options) = (self.view(), &self.compaction_options());
-        let corrupt = self.compactions.corrupt.lock().clone();
+        let corrupt = self.compactions.corrupt_tables.lock().clone();
         let deletes = collect_range_deletes(view.tables.range_deletes());
         let (oldest_snapshot, now_ms) = self.oldest_reader();
         let state = StoreState {
             oldest_snapshot,
             now_ms,
             deletes: &deletes,
-            complete_upto,
+            ingest_horizon,
         };
         let mut requested = self.compactions.manual.lock();
         if let Some(request) = *requested {
@@ -138,23 +138,23 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 ..state
             };
             match manual(&view.levels, options, &corrupt, &state, request.upto_seq) {
-                Choice::Nothing => *requested = None,
+                Compaction::Nothing => *requested = None,
                 choice => return choice,
             }
             self.context.notify();
         }
         drop(requested);
         match leveled::choose(&view.levels, options, &corrupt, &state) {
-            Choice::Nothing => reclaim.choose(&view.levels, options, &corrupt, &state),
+            Compaction::Nothing => reclaim.choose(&view.levels, options, &corrupt, &state),
             choice => choice,
         }
     }
 
     /// Returns the sequence number above which SSTables older than existing ones may still be added: by an ingestion, or by
     /// the flush of a memtable that an ingestion has overtaken.
-    fn complete_upto(&self, oldest_ingest: impl Fn() -> Option<u64>) -> u64 {
+    fn ingest_horizon(&self, oldest_ingest: impl Fn() -> Option<u64>) -> u64 {
         // Read in this order, so that the result stays conservative if a memtable is frozen in between.
-        let below_active = self.complete_upto.load(Acquire);
+        let below_active = self.ingest_horizon.load(Acquire);
         let reserved = oldest_ingest().map(|seq| seq - 1);
         let unflushed = self.frozen.lock().front().map(|frozen| frozen.seq);
         let limits = reserved.into_iter().chain(unflushed);
@@ -170,9 +170,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Excludes the inputs of a compaction that hit corruption from later compactions.
-    pub(crate) fn mark_corrupt(&self, choice: &Choice) {
+    pub(crate) fn mark_corrupt(&self, choice: &Compaction) {
         let inputs = choice.tables();
-        let mut corrupt = self.compactions.corrupt.lock();
+        let mut corrupt = self.compactions.corrupt_tables.lock();
         corrupt.extend(inputs.iter().map(|(_, meta)| meta.id));
     }
 
@@ -226,32 +226,37 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn compact_gradually(&self, seq: u64) -> Result<()> {
         let _urgent = self.context.runtime.expedite(Work::Compaction);
         let reclaim = &self.compactions.reclaim;
-        reclaim.lock().full = Some((seq, self.context.next_id()));
+        reclaim.lock().full_compaction = Some((seq, self.context.next_id()));
         self.compactions.wake();
         let check = || {
-            if reclaim.lock().full.is_none() {
+            if reclaim.lock().full_compaction.is_none() {
                 return Some(Ok(()));
             }
             let error = self.blocking_error();
             let error = error.or(self.context.check_running().err())?;
-            reclaim.lock().full = None;
+            reclaim.lock().full_compaction = None;
             Some(Err(error))
         };
         self.context.wait_until(check).await
     }
 
     /// Writes the outputs of a compaction, if it has any, and returns the edit to commit.
-    pub(crate) async fn compact(self: &Arc<Self>, choice: &Choice) -> Result<Edit> {
+    pub(crate) async fn compact(self: &Arc<Self>, choice: &Compaction) -> Result<Edit> {
         let counters = &self.context.counters;
         let mut edit = Edit::default();
         match choice {
-            Choice::Nothing | Choice::Drop { .. } => {}
-            Choice::Move { tables, to } => {
+            Compaction::Nothing | Compaction::Drop { .. } => {}
+            Compaction::Move {
+                tables,
+                output_level,
+            } => {
                 counters.moves.fetch_add(1, Relaxed);
-                let moved = tables.iter().map(|(_, meta)| (*to, Arc::clone(meta)));
+                let moved = tables
+                    .iter()
+                    .map(|(_, meta)| (*output_level, Arc::clone(meta)));
                 edit.add.extend(moved);
             }
-            Choice::Merge(merge) => {
+            Compaction::Merge(merge) => {
                 counters.compactions.fetch_add(1, Relaxed);
                 let bytes = merge.bytes();
                 counters.compaction_read_bytes.fetch_add(bytes, Relaxed);
@@ -270,7 +275,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let rules = FilterRules {
             snapshots: self.snapshots.seqs(),
             expire_at_ms: if expires { oldest_clock_ms } else { 0 },
-            zero_seqs: merge.to == LAST_LEVEL,
+            zero_seqs: merge.output_level == LAST_LEVEL,
             deletes,
         };
         let below = TablesBelow::new(&view.levels, merge);
@@ -279,7 +284,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             view: Arc::clone(&view),
             rewrite: merge.rewrite_values.iter().copied().collect(),
         };
-        let mut outputs = OutputWriter::new(self, merge.to, large_values, deletes);
+        let mut outputs = OutputWriter::new(self, merge.output_level, large_values, deletes);
         let mut cursor = MergeCursor::new(merge_sources(&view, merge)?, Forward);
         let merging = self.merge_into(merge, &mut cursor, rules, below, &mut outputs);
         let result = merging.await;

@@ -45,7 +45,7 @@ struct Estimate {
 impl Estimate {
     /// Returns the reclaimable bytes, or 0 if they are too few to justify a compaction. Overwritten records count only
     /// while the store is idle, because ordinary compactions remove them otherwise.
-    fn gain(&self, is_idle: bool) -> u64 {
+    fn reclaimable_bytes(&self, is_idle: bool) -> u64 {
         let bytes = self.deleted + if is_idle { self.overwritten } else { 0 };
         let is_worthwhile = bytes * 100 >= self.total * MIN_DEAD_PERCENT;
         if is_worthwhile { bytes } else { 0 }
@@ -69,8 +69,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         in_tables.chain(in_values).sum()
     }
 
-    /// Refreshes some estimates. Returns the unscheduled SSTables that are worth compacting, if their total gain also
-    /// justifies a flush.
+    /// Refreshes some estimates. Returns the unscheduled SSTables that are worth compacting, if their reclaimable bytes
+    /// together also justify a flush.
     pub(crate) async fn refresh_estimates(&self) -> Result<Vec<u64>> {
         let seq = self.visible_seq();
         let is_idle = std::mem::replace(&mut self.estimates.lock().seq, seq) == seq;
@@ -84,8 +84,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 continue;
             };
             self.estimates.lock().tables.insert(meta.id, estimate);
-            // Sampling that finds dead records is not charged: its cost is proportional to the deleted data.
-            if estimate.gain(is_idle) == 0 {
+            // A sample that finds dead records uses none of the budget: its cost is proportional to the deleted data.
+            if estimate.reclaimable_bytes(is_idle) == 0 {
                 let scan_cost = values_bytes(&meta).map_or(0, |_| meta.bytes / BYTES_PER_COST_UNIT);
                 budget = budget.saturating_sub(1 + scan_cost);
             }
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             }
             self.context.runtime.breathe().await;
         }
-        Ok(self.worth_compacting(is_idle))
+        Ok(self.tables_to_compact(is_idle))
     }
 
     /// Returns the SSTables whose estimates are stale, oldest first.
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         stale
     }
 
-    fn worth_compacting(&self, is_idle: bool) -> Vec<u64> {
+    fn tables_to_compact(&self, is_idle: bool) -> Vec<u64> {
         let ids = self.view().levels.all().map(|(_, meta)| meta.id).collect();
         let present = SortedSet::from_vec(ids);
         let scheduled = self.compactions.retain_scheduled(&present);
@@ -126,7 +126,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         } else {
             memtable_bytes
         };
-        let gains = || tables.iter().map(|(&id, table)| (id, table.gain(is_idle)));
+        let gains = || {
+            tables
+                .iter()
+                .map(|(&id, table)| (id, table.reclaimable_bytes(is_idle)))
+        };
         let dead = || gains().filter(|(id, gain)| *gain > 0 && !scheduled.contains(id));
         match dead().map(|(_, gain)| gain).sum::<u64>() >= min_gain {
             true => dead().map(|(id, _)| id).collect(),

@@ -132,7 +132,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Completes a committed flush: drops the hash table entries and range deletes that must not outlive the memtables.
-    pub(crate) async fn retire(&self, memtables: &[FrozenMemtable]) {
+    pub(crate) async fn finish_flush(&self, memtables: &[FrozenMemtable]) {
         for (oldest, flushed) in self.frozen.lock().drain(..memtables.len()).zip(memtables) {
             debug_assert_eq!(
                 oldest.memtable.id, flushed.memtable.id,

@@ -158,7 +158,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Removes an edit's new files after `error`, unless a committed manifest may reference them.
     pub(crate) async fn discard_unless_committed(&self, edit: &Edit, error: &Error) {
         if matches!(error.kind(), ErrorKind::Full | ErrorKind::OutOfDescriptors) {
-            self.context.discard(edit.added()).await;
+            self.context.discard(edit.added_files()).await;
         }
     }
 

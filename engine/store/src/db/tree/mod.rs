@@ -57,9 +57,9 @@ pub(crate) struct Tree<S: Storage, R> {
     corrupt_reads: Arc<CorruptReads>,
     view: view::CurrentView<S>,
     /// The highest sequence number that is visible to readers.
-    visible: AtomicU64,
+    visible_seq: AtomicU64,
     /// Above this sequence number, SSTables older than the active memtable may still be ingested.
-    complete_upto: AtomicU64,
+    ingest_horizon: AtomicU64,
     unflushed_deletes: unflushed::UnflushedRangeDeletes,
     miss_streaks: read::MissStreaks,
     snapshots: snapshot::Snapshots,
@@ -68,7 +68,7 @@ pub(crate) struct Tree<S: Storage, R> {
     flush_signal: Signal,
     manifest: FifoMutex<Manifest>,
     obsolete: Mutex<manifest::ObsoleteFiles>,
-    compactions: compaction::Compactions,
+    compactions: compaction::CompactionState,
     estimates: Mutex<dead_records::Estimates>,
     pressure: pressure::Pressure,
 }
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         manifest: Manifest,
     ) -> Result<(Self, MemtableWriter)> {
         let mut writer = MemtableWriter::new(&memory, manifest.applied_seq);
-        let complete_upto = writer.leave_gap(context.policy);
+        let complete_upto = writer.reserve_seq_gap(context.policy);
         let view = View {
             generation: 0,
             active: Arc::clone(writer.active()),
@@ -108,8 +108,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             cache: Arc::new(BlockCache::new(context.options.budget().cache_bytes as u64)),
             corrupt_reads: Arc::default(),
             view: view::CurrentView::new(view),
-            visible: AtomicU64::new(writer.seq()),
-            complete_upto: AtomicU64::new(complete_upto),
+            visible_seq: AtomicU64::new(writer.seq()),
+            ingest_horizon: AtomicU64::new(complete_upto),
             unflushed_deletes: Default::default(),
             miss_streaks: Default::default(),
             snapshots: Default::default(),
@@ -117,7 +117,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             flush_signal: Signal::default(),
             manifest: FifoMutex::new(manifest),
             obsolete: Mutex::default(),
-            compactions: compaction::Compactions::new(context.compaction_options(), context.policy),
+            compactions: compaction::CompactionState::new(
+                context.compaction_options(),
+                context.policy,
+            ),
             pressure: Default::default(),
             estimates: Mutex::default(),
             context,
@@ -151,7 +154,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Returns the tree for a user's read. Fails if the storage is lost.
     #[inline]
-    pub(crate) fn readable(&self) -> Result<&Self> {
+    pub(crate) fn check_readable(&self) -> Result<&Self> {
         self.context.health.check_readable().map(|()| self)
     }
 
@@ -163,11 +166,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     #[inline]
     pub(crate) fn visible_seq(&self) -> u64 {
-        self.visible.load(Acquire)
+        self.visible_seq.load(Acquire)
     }
 
     pub(crate) fn has_unflushed_range_deletes(&self) -> bool {
-        self.unflushed_deletes.any()
+        self.unflushed_deletes.may_exist()
     }
 
     /// Returns a memtable's fill ratio, from 0 to 1: by bytes or by hash table slots, whichever is higher.

@@ -12,7 +12,9 @@ use super::{FrozenMemtable, Tree, View};
 use crate::lsm::compaction::below::TablesBelow;
 use crate::lsm::compaction::filter::{FilterRules, RecordFilter};
 use crate::lsm::compaction::targets;
-use crate::lsm::levels::{Deadlines, Edit, LAST_LEVEL, Span, TableMeta, ValuesFile, ValuesRef};
+use crate::lsm::levels::{
+    DeadlineStats, Edit, LAST_LEVEL, Span, TableMeta, ValuesFile, ValuesFileRef,
+};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::sstable::{Compression, TableOptions, TableSummary, TableWriter};
 use crate::lsm::values::{ValueRef, ValuesWriter};
@@ -204,7 +206,7 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
         }
         self.finish_table(end).await?;
         if let Some((id, values)) = self.values.take() {
-            // The total against which the SSTables' references are counted.
+            // The file's garbage is this size minus the bytes that SSTables reference.
             let bytes = values.stored_bytes();
             let file_bytes = values.finish().await?;
             self.count_written(file_bytes.saturating_sub(self.values_written));
@@ -224,7 +226,7 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
             } else {
                 self.compression()
             },
-            small_blocks: !self.tree.context.policy.saves_space,
+            small_blocks: !self.tree.context.policy.prefers_small_tables,
             created_ms: self.tree.context.runtime.wall_ms(),
             creator: match self.level {
                 0 => "flush".into(),
@@ -239,7 +241,7 @@ impl<S: Storage, R: Runtime> OutputWriter<S, R> {
     /// skips compression. It must overlap the last level; otherwise it could be moved there without a rewrite.
     fn is_short_lived(&self, first_key: &[u8]) -> bool {
         let is_ingest = matches!(self.large_values, LargeValues::Supplied(_));
-        if self.tree.context.policy.saves_space || is_ingest {
+        if self.tree.context.policy.prefers_small_tables || is_ingest {
             return false;
         }
         let (levels, options) = (&self.tree.view().levels, &self.tree.compaction_options());
@@ -367,7 +369,7 @@ fn table_meta(summary: &TableSummary) -> TableMeta {
     let ranges = summary.range_delete_span.as_ref();
     let ranges = ranges.map(|span| Span::between(&span.start, span.end.as_deref()));
     let span = Span::join_all(records.into_iter().chain(ranges)).unwrap_or(Span::ALL);
-    let values = properties.values_files.iter().map(|values| ValuesRef {
+    let values = properties.values_files.iter().map(|values| ValuesFileRef {
         id: values.file,
         bytes: values.bytes,
     });
@@ -381,7 +383,7 @@ fn table_meta(summary: &TableSummary) -> TableMeta {
         entries: properties.entries,
         deletes: properties.deletes,
         range_deletes: properties.range_deletes,
-        deadlines: Deadlines {
+        deadlines: DeadlineStats {
             count: properties.with_deadline,
             min_ms: properties.smallest_deadline_ms,
             max_ms: properties.largest_deadline_ms,

@@ -19,8 +19,8 @@ const MIN_HUGE_ARENA_BYTES: usize = 64 << 20;
 /// The minimum to populate ahead of writes, since each memtable that is frozen early starts a new arena chunk.
 const MIN_LOOKAHEAD_BYTES: usize = 8 << 20;
 
-/// Bytes populated per call. The kernel may block all other changes to the address space meanwhile, and the threads that
-/// need them, so this also avoids the low priority of long-running work.
+/// Bytes pre-faulted per call. The kernel may lock the address space meanwhile, which blocks other threads, so the calls
+/// are short and do not run at low priority.
 const POPULATE_BATCH_BYTES: usize = 2 << 20;
 
 pub(super) fn uses_huge_pages(arena_bytes: usize) -> bool {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::{Tree, View};
-use crate::runtime::Urgent;
+use crate::runtime::UrgencyGuard;
 use crate::{Runtime, Storage, Work};
 
 /// The rate limit when throttling begins.
@@ -31,9 +31,9 @@ const MAX_DELAY_NS: u64 = 1_000_000_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct WriteBacklog {
     /// The number of memtables waiting to be flushed.
-    pub frozen: usize,
+    pub frozen_count: usize,
     /// The fill ratio of the active memtable, from 0 to 1.
-    pub active: f64,
+    pub active_fill: f64,
     /// Sorted runs in level 0.
     pub l0_runs: usize,
     /// The size at which a memtable is flushed, which adds a run to level 0.
@@ -41,12 +41,12 @@ pub(crate) struct WriteBacklog {
     /// Compaction debt: the bytes to compact until all levels are within their targets.
     pub debt_bytes: u64,
     /// Whether readers pin so much memory that the active memtable cannot be filled.
-    pub pinned: bool,
+    pub is_pinned: bool,
 }
 
 /// The backlog thresholds at which writes are throttled (`slow`) and stalled (`stop`).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limits {
+pub(crate) struct StallLimits {
     pub frozen_stop: usize,
     pub l0_slow: usize,
     pub l0_stop: usize,
@@ -54,7 +54,7 @@ pub(crate) struct Limits {
     pub debt_stop_bytes: u64,
 }
 
-impl Default for Limits {
+impl Default for StallLimits {
     fn default() -> Self {
         Self {
             frozen_stop: 2,
@@ -68,12 +68,12 @@ impl Default for Limits {
 
 impl WriteBacklog {
     /// Whether the compaction backlog is throttling writes, or is close to it.
-    fn needs_compaction(&self, limits: &Limits) -> bool {
+    fn needs_compaction(&self, limits: &StallLimits) -> bool {
         self.l0_runs >= limits.l0_slow * 2 / 3 || self.debt_bytes >= limits.debt_slow_bytes * 2 / 3
     }
 
     /// The factor applied to the write rate limit. See [`MEMTABLES_PER_SECOND`].
-    fn rate_scale(&self, limits: &Limits) -> f64 {
+    fn rate_scale(&self, limits: &StallLimits) -> f64 {
         if self.l0_runs <= limits.l0_slow {
             return 1.0;
         }
@@ -82,14 +82,18 @@ impl WriteBacklog {
     }
 
     /// Returns the pressure, from 0 (no throttling) to 1 (stall).
-    pub(crate) fn pressure(&self, limits: &Limits) -> f64 {
-        if self.pinned {
+    pub(crate) fn pressure(&self, limits: &StallLimits) -> f64 {
+        if self.is_pinned {
             return 1.0;
         }
         let ramp =
             |value: f64, slow: f64, stop: f64| ((value - slow) / (stop - slow)).clamp(0.0, 1.0);
         let frozen = limits.frozen_stop as f64;
-        let memtables = ramp(self.frozen as f64 + self.active, frozen, frozen + 1.0);
+        let memtables = ramp(
+            self.frozen_count as f64 + self.active_fill,
+            frozen,
+            frozen + 1.0,
+        );
         let (slow, stop) = (limits.l0_slow as f64, limits.l0_stop as f64);
         let runs = ramp(self.l0_runs as f64, slow, stop);
         let (slow, stop) = (limits.debt_slow_bytes as f64, limits.debt_stop_bytes as f64);
@@ -110,14 +114,14 @@ pub(crate) struct Pressure {
     /// The monotonic time by which the bytes admitted so far will have drained at the current rate.
     drained_at_ns: AtomicU64,
     /// Expedites compaction while writers depend on it.
-    compaction: Mutex<Option<Urgent>>,
+    compaction_urgency: Mutex<Option<UrgencyGuard>>,
 }
 
 impl Pressure {
-    fn set(&self, backlog: WriteBacklog, limits: &Limits) {
+    fn set(&self, backlog: WriteBacklog, limits: &StallLimits) {
         let pressure = backlog.pressure(limits);
         let rate = rate_at(pressure, backlog.rate_scale(limits));
-        let is_active = pressure > 0.0 || backlog.frozen >= limits.frozen_stop;
+        let is_active = pressure > 0.0 || backlog.frozen_count >= limits.frozen_stop;
         self.rate.store(rate.to_bits(), Relaxed);
         self.pressure.store(pressure.to_bits(), Relaxed);
         self.is_active.store(is_active, Relaxed);
@@ -129,7 +133,7 @@ impl Pressure {
     }
 
     /// Whether writes are unthrottled. Costs one atomic load per write.
-    pub(crate) fn is_off(&self) -> bool {
+    pub(crate) fn is_unthrottled(&self) -> bool {
         !self.is_active.load(Relaxed)
     }
 
@@ -156,7 +160,7 @@ fn rate_at(pressure: f64, scale: f64) -> f64 {
     if pressure >= 1.0 {
         return 0.0;
     }
-    // Geometric, without the platform's libm: halve and interpolate.
+    // Approximate the geometric curve by halving and linear interpolation, to avoid the platform's libm.
     let ratio = (MAX_BYTES_PER_SECOND / MIN_BYTES_PER_SECOND) as u64;
     let halvings = pressure * f64::from(ratio.ilog2());
     let whole = halvings as u32;
@@ -175,17 +179,17 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let view = self.view();
         let debt = crate::lsm::compaction::debt(&view.levels, &self.compaction_options());
         let backlog = WriteBacklog {
-            frozen: view.frozen.len(),
-            active: self.fill_ratio(&view.active),
+            frozen_count: view.frozen.len(),
+            active_fill: self.fill_ratio(&view.active),
             l0_runs: debt.l0_runs,
             flush_bytes: self.context.budget.flush_bytes(),
             debt_bytes: debt.bytes,
-            pinned: self.is_pinned(&view),
+            is_pinned: self.is_pinned(&view),
         };
-        let limits = Limits::default();
+        let limits = StallLimits::default();
         self.pressure.set(backlog, &limits);
         let expedite = || self.context.runtime.expedite(Work::Compaction);
-        *self.pressure.compaction.lock() = backlog.needs_compaction(&limits).then(expedite);
+        *self.pressure.compaction_urgency.lock() = backlog.needs_compaction(&limits).then(expedite);
     }
 
     /// Whether flushed memtables that idle scans still pin leave too little arena space for the active memtable.
@@ -204,7 +208,7 @@ mod tests {
 
     #[test]
     fn pressure_rises_with_the_backlog_and_stalls_at_the_limit() {
-        let limits = Limits::default();
+        let limits = StallLimits::default();
         let pressure_at = |l0_runs| {
             WriteBacklog {
                 l0_runs,
@@ -220,17 +224,17 @@ mod tests {
         assert_eq!(backlog_with_fill(0.5).pressure(&limits), 0.5);
     }
 
-    fn backlog_with_fill(active: f64) -> WriteBacklog {
+    fn backlog_with_fill(active_fill: f64) -> WriteBacklog {
         WriteBacklog {
-            frozen: 2,
-            active,
+            frozen_count: 2,
+            active_fill,
             ..WriteBacklog::default()
         }
     }
 
     #[test]
     fn the_rate_falls_smoothly_to_its_minimum() {
-        let (pressure, limits) = (Pressure::default(), Limits::default());
+        let (pressure, limits) = (Pressure::default(), StallLimits::default());
         let mut last = f64::INFINITY;
         for percent in 1..100 {
             pressure.set(backlog_with_fill(f64::from(percent) / 100.0), &limits);
@@ -243,7 +247,7 @@ mod tests {
 
     #[test]
     fn small_memtables_do_not_fill_level_0_before_a_compaction_can_end() {
-        let (pressure, limits) = (Pressure::default(), Limits::default());
+        let (pressure, limits) = (Pressure::default(), StallLimits::default());
         for flush_bytes in [115 << 10, 460 << 10, 64 << 20] {
             let seconds_at = |l0_runs| {
                 let backlog = WriteBacklog {

@@ -33,7 +33,7 @@ enum VisibleProbe {
         deadline_ms: u64,
     },
     /// The version is covered by a range delete.
-    Hidden,
+    RangeDeleted,
     /// The version is newer than the reader's snapshot.
     Newer,
     Missing,
@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let start = out.len();
         let (kind, deadline_ms) = match self.probe_visible(hash, key, seq_max, out) {
             VisibleProbe::Hit { kind, deadline_ms } => (kind, deadline_ms),
-            VisibleProbe::Hidden => (Kind::Delete, 0),
+            VisibleProbe::RangeDeleted => (Kind::Delete, 0),
             VisibleProbe::Newer => return Ok(MemoryLookup::TooNew),
             VisibleProbe::Missing => return Ok(MemoryLookup::Miss),
         };
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             };
             match self.unflushed_deletes.covers(stamp, key, seq, seq_max) {
                 Some(false) => return VisibleProbe::Hit { kind, deadline_ms },
-                Some(true) => return VisibleProbe::Hidden,
+                Some(true) => return VisibleProbe::RangeDeleted,
                 None => out.truncate(start),
             }
         }
@@ -120,7 +120,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         keys: &[(u64, &[u8])],
         mut on_result: impl FnMut(usize, Option<(Bytes, u64)>),
     ) {
-        let seq_max = self.visible.load(Acquire);
+        let seq_max = self.visible_seq.load(Acquire);
         let stamp = self.unflushed_deletes.stamp();
         self.memory.probe_batch(keys, seq_max, |i, probe, value| {
             let Probe::Hit {
@@ -173,14 +173,14 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let hash = hash_key(key);
         let mut value = Vec::new();
         for _ in 0..MAX_SPIN_PROBES {
-            let visible = self.visible.load(Acquire);
+            let visible = self.visible_seq.load(Acquire);
             let lookup = self.lookup_memory(hash, key, visible, &mut value)?;
             match lookup {
                 // The entry that wrote this version is still being applied.
                 MemoryLookup::TooNew => std::hint::spin_loop(),
                 MemoryLookup::Miss => {
                     trace.on_hash_lookup(&lookup);
-                    // Everything in SSTables is visible, and a version newer than this moment is an equally valid result.
+                    // No pin is needed: all versions in SSTables are visible, and a newer one is an equally valid result.
                     let search = Search::latest(self, hash, key, visible);
                     return self.find_in_lsm(search, false, trace).await;
                 }
@@ -229,7 +229,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn preload(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool> {
         let hash = hash_key(key);
         value.clear();
-        let visible = self.visible.load(Acquire);
+        let visible = self.visible_seq.load(Acquire);
         if self.memory.probe(hash, key, MAX_SEQ, value) != Probe::Missing {
             return Ok(false);
         }
@@ -240,7 +240,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             return Ok(false);
         }
         self.find_in_tables(&view, &mut search, &mut ()).await?;
-        // The probe marks the record as recently used, as it was before.
+        // Probe to set the record's reference bit, which it had before the restart.
         value.clear();
         let probe = self.memory.probe(hash, key, MAX_SEQ, value);
         Ok(probe != Probe::Missing)

@@ -95,11 +95,11 @@ pub struct Scan<S: Storage, R: Runtime, L = ()> {
     range: Range,
     view: Arc<View<S>>,
     cursor: VisibleCursor<MergeCursor<Source<S::Reader>>>,
-    until_refresh: u32,
+    records_until_refresh: u32,
     /// The last key returned, after which the scan resumes in a new view.
     last_key: Vec<u8>,
     /// The current value, if it is separated and has been fetched.
-    fetched: Bytes,
+    fetched_value: Bytes,
     layer: PhantomData<fn() -> L>,
 }
 
@@ -112,9 +112,9 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
             range,
             view,
             cursor,
-            until_refresh: RECORDS_PER_VIEW_REFRESH,
+            records_until_refresh: RECORDS_PER_VIEW_REFRESH,
             last_key: Vec::new(),
-            fetched: Bytes::new(),
+            fetched_value: Bytes::new(),
             layer: PhantomData,
         })
     }
@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     /// # Errors
     /// `Corrupt` if a checksum does not match, or the storage's error if a read fails.
     pub async fn next(&mut self) -> Result<Option<(&[u8], &[u8])>> {
-        let next = self.next_until().await?;
+        let next = self.next_with_deadline().await?;
         Ok(next.map(|(key, value, _)| (key, value)))
     }
 
@@ -135,16 +135,16 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     ///
     /// # Errors
     /// See [`Scan::next`].
-    pub async fn next_until(&mut self) -> Result<Option<(&[u8], &[u8], u64)>> {
+    pub async fn next_with_deadline(&mut self) -> Result<Option<(&[u8], &[u8], u64)>> {
         if !self.advance(false).await? {
             return Ok(None);
         }
         if self.cursor.record().kind.is_separated() {
-            self.fetched = self.fetch().await?;
+            self.fetched_value = self.fetch().await?;
         }
         let record = self.cursor.record();
         let value = match record.kind.is_separated() {
-            true => &self.fetched,
+            true => &self.fetched_value,
             false => record.value,
         };
         Ok(Some((record.key, value, record.deadline_ms)))
@@ -154,7 +154,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     /// an unbounded number of deleted keys, and a long series of calls yields to other tasks.
     #[doc(hidden)]
     pub async fn next_key(&mut self) -> Result<Option<(&[u8], bool)>> {
-        if self.until_refresh == 0 {
+        if self.records_until_refresh == 0 {
             yield_now(self.pin.tree().context.runtime()).await;
         }
         let is_alive = self.advance(true).await?.then(|| self.cursor.is_alive());
@@ -182,20 +182,20 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     /// Moves to the next record. Returns `false` at the end of the range.
     #[inline]
     async fn advance(&mut self, include_dead: bool) -> Result<bool> {
-        self.pin.tree().readable()?;
-        if self.until_refresh == 0 {
+        self.pin.tree().check_readable()?;
+        if self.records_until_refresh == 0 {
             self.refresh_view()?;
         }
-        self.until_refresh -= 1;
+        self.records_until_refresh -= 1;
         self.cursor.include_dead = include_dead;
-        let mut position = self.cursor.advance_now()?;
+        let mut position = self.cursor.try_advance()?;
         if position == Position::Refill {
             position = self.cursor.refill().await?;
         }
         if position == Position::End {
             return Ok(false);
         }
-        if self.until_refresh == 0 {
+        if self.records_until_refresh == 0 {
             self.last_key.clear();
             self.last_key.extend_from_slice(self.cursor.record().key);
         }
@@ -207,7 +207,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     pub fn current(&self) -> (&[u8], &[u8]) {
         let record = self.cursor.record();
         match record.kind.is_separated() {
-            true => (record.key, &self.fetched),
+            true => (record.key, &self.fetched_value),
             false => (record.key, record.value),
         }
     }
@@ -245,7 +245,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
 
     /// Switches to the current view, and resumes after the last key. The pin keeps every version that this scan can see.
     fn refresh_view(&mut self) -> Result<()> {
-        self.until_refresh = RECORDS_PER_VIEW_REFRESH;
+        self.records_until_refresh = RECORDS_PER_VIEW_REFRESH;
         let view = self.pin.tree().view();
         if view.generation == self.view.generation {
             return Ok(());

@@ -82,7 +82,7 @@ impl<'a, S: Storage, R: Runtime> ScopedPin<'a, S, R> {
             true => tree.context.runtime.wall_ms(),
             false => 0,
         };
-        let seq = tree.snapshots.pin(&tree.visible, now_ms);
+        let seq = tree.snapshots.pin(&tree.visible_seq, now_ms);
         Self { tree, seq }
     }
 
@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime> Pin<S, R> {
 
     fn at_time(tree: &Arc<Tree<S, R>>, now_ms: u64) -> Self {
         Self {
-            seq: tree.snapshots.pin(&tree.visible, now_ms),
+            seq: tree.snapshots.pin(&tree.visible_seq, now_ms),
             tree: Arc::clone(tree),
             now_ms,
         }
@@ -207,7 +207,7 @@ impl<S: Storage, R: Runtime, L> Snapshot<S, R, L> {
     /// # Errors
     /// See [`Db::get`](crate::Db::get).
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let tree = self.pin.tree.readable()?;
+        let tree = self.pin.tree.check_readable()?;
         let found = tree.get(key, self.pin.seq, &mut ()).await?;
         let is_alive = |deadline_ms| deadline_ms == 0 || deadline_ms > self.pin.now_ms;
         Ok(found.and_then(|(value, deadline_ms)| is_alive(deadline_ms).then_some(value)))

@@ -18,7 +18,7 @@ pub enum Source<R: Reader> {
     Level(SkipDeleted<LevelCursor<R>>),
 }
 
-macro_rules! each {
+macro_rules! delegate {
     ($source:expr, $cursor:ident => $call:expr) => {
         match $source {
             Source::Run($cursor) => $call,
@@ -30,21 +30,21 @@ macro_rules! each {
 
 impl<R: Reader> Cursor for Source<R> {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
-        each!(self, cursor => cursor.seek(key))
+        delegate!(self, cursor => cursor.seek(key))
     }
 
     #[inline]
     fn step(&mut self) -> Result<Position> {
-        each!(self, cursor => cursor.step())
+        delegate!(self, cursor => cursor.step())
     }
 
     async fn refill(&mut self) -> Result<Position> {
-        each!(self, cursor => cursor.refill().await)
+        delegate!(self, cursor => cursor.refill().await)
     }
 
     #[inline]
     fn record(&self) -> Record<'_> {
-        each!(self, cursor => cursor.record())
+        delegate!(self, cursor => cursor.record())
     }
 }
 

@@ -66,7 +66,7 @@ impl UnflushedRangeDeletes {
 
     /// Whether there may be unflushed range deletes. Call this before taking a view, so that any removed from this set are
     /// in the view's SSTables.
-    pub(crate) fn any(&self) -> bool {
+    pub(crate) fn may_exist(&self) -> bool {
         self.newest.load(Ordering::Acquire) > 0
     }
 

@@ -10,7 +10,7 @@ use super::{FrozenMemtable, Meta, Tree};
 use crate::db::context::Policy;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::values::ValueRef;
-use crate::memory::{ChunkSet, Memory, Overwrite};
+use crate::memory::{ChunkSet, Memory, OverwriteResult};
 use crate::record::{Kind, RangeDelete, Record, hash_key};
 use crate::{Runtime, Storage};
 
@@ -23,7 +23,7 @@ pub(crate) struct MemtableWriter {
     /// The last sequence number assigned.
     seq: u64,
     /// The first of two unused sequence numbers between the active memtable and its predecessors.
-    gap: u64,
+    gap_seq: u64,
     active: Arc<Memtable>,
     chunks: ChunkSet,
 }
@@ -39,7 +39,7 @@ impl MemtableWriter {
         let (active, chunks) = new_memtable(memory, 1);
         Self {
             seq,
-            gap: 0,
+            gap_seq: 0,
             active,
             chunks,
         }
@@ -56,19 +56,19 @@ impl MemtableWriter {
     }
 
     /// The first of two sequence numbers reserved for ingested SSTables whose keys are not in the active memtable.
-    pub(crate) fn gap(&self) -> u64 {
-        self.gap
+    pub(crate) fn gap_seq(&self) -> u64 {
+        self.gap_seq
     }
 
     /// Reserves the gap before a memtable's first write, if the store ingests SSTables. Returns the sequence number up to
     /// which no more SSTables can be ingested.
-    pub(super) fn leave_gap(&mut self, policy: Policy) -> u64 {
+    pub(super) fn reserve_seq_gap(&mut self, policy: Policy) -> u64 {
         if !policy.ingests_tables {
             return u64::MAX;
         }
-        self.gap = self.seq + 1;
+        self.gap_seq = self.seq + 1;
         self.seq += 2;
-        self.gap - 1
+        self.gap_seq - 1
     }
 
     /// Skips `count` sequence numbers, and returns the first of them.
@@ -82,8 +82,8 @@ impl MemtableWriter {
     /// Makes all writes so far visible.
     #[inline]
     pub(crate) fn publish<S: Storage, R>(&self, tree: &Tree<S, R>) {
-        debug_assert!(tree.visible.load(Relaxed) <= self.seq);
-        tree.visible.store(self.seq, Release);
+        debug_assert!(tree.visible_seq.load(Relaxed) <= self.seq);
+        tree.visible_seq.store(self.seq, Release);
     }
 
     /// Sets a key. A large value is obtained from `shared`, and stored without copying.
@@ -207,8 +207,8 @@ impl MemtableWriter {
             position,
         });
         drop(frozen);
-        let complete_upto = self.leave_gap(tree.context.policy);
-        tree.complete_upto.store(complete_upto, Release);
+        let complete_upto = self.reserve_seq_gap(tree.context.policy);
+        tree.ingest_horizon.store(complete_upto, Release);
         self.publish(tree);
         tree.update_pressure();
         tree.flush_signal.notify();
@@ -250,9 +250,9 @@ impl<S: Storage, R> InPlaceWriter<'_, S, R> {
         // SAFETY: values are borrowed only up to a pinned sequence number, or by this writer to copy them. No pin is newer
         // than `floor`, and a new pin needs the lock that is held here.
         match unsafe { writer.chunks.overwrite(hash, &record, self.floor) } {
-            Overwrite::Done => {}
-            Overwrite::Declined => writer.append(memory, hash, &record, 0),
-            Overwrite::Resized => writer.append(memory, hash, &record, slack_for(value)),
+            OverwriteResult::Done => {}
+            OverwriteResult::Declined => writer.append(memory, hash, &record, 0),
+            OverwriteResult::Resized => writer.append(memory, hash, &record, slack_for(value)),
         }
         writer.seq
     }

@@ -18,26 +18,26 @@ pub(crate) const NOT_LOGGED: u64 = u64::MAX;
 const MAX_STAGED_BYTES: usize = 256 << 10;
 
 /// An entry that is logged but not yet applied. It needs no quorum, so it is committed once it is durable.
-pub struct Pending<T> {
+pub struct PendingEntry<T> {
     pub(crate) range: u32,
     pub(crate) entry: Entry,
     /// The receiver of the entry's result.
     pub(crate) waiter: Option<T>,
     /// Whether the entry is atomic with the next one.
-    pub(crate) continues: bool,
+    pub(crate) atomic_with_next: bool,
     /// The WAL positions before and after the entry's record.
     pub(crate) start: u64,
     pub(crate) position: u64,
 }
 
-impl<T> Pending<T> {
+impl<T> PendingEntry<T> {
     /// Creates an entry that has not been appended yet.
     pub(crate) fn new(range: u32, entry: Entry, waiter: Option<T>) -> Self {
         Self {
             range,
             entry,
             waiter,
-            continues: false,
+            atomic_with_next: false,
             start: 0,
             position: 0,
         }
@@ -55,17 +55,17 @@ pub struct AppendResult {
     /// Set if the entry was not logged and has been rolled back.
     pub(crate) rejection: Option<Error>,
     /// Set if the WAL has failed, in which case the caller must run the repair.
-    pub(crate) repair: Option<Error>,
+    pub(crate) repair_cause: Option<Error>,
     /// Whether the segment is full, in which case the caller must run the rotation.
     pub(crate) needs_rotation: bool,
     /// The current segment's ID, and the number of live segments.
     pub(crate) segment: u64,
-    pub(crate) segments: usize,
+    pub(crate) segment_count: usize,
 }
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// Creates the next entry of a store with a single sequence of entries. The timestamp follows the host's clock even
-    /// after a backward step, because reads use that clock too.
+    /// Creates the next entry of a single-log store. The timestamp follows the host's clock even after a backward step,
+    /// because reads use that clock too.
     pub(crate) fn next_entry(&mut self, now_ms: u64, seed: u64, payload: Bytes) -> Entry {
         let index = self.tail.next_index;
         self.tail.next_index += 1;
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     }
 
     /// Logs entries and queues them. Atomic entries share one record.
-    pub(crate) fn append(&mut self, entries: impl Iterator<Item = Pending<T>>) {
+    pub(crate) fn append(&mut self, entries: impl Iterator<Item = PendingEntry<T>>) {
         let mut entries = entries.peekable();
         // Queue indexes of the first entry not yet staged, and of the first not yet passed to the writer.
         let mut unstaged = self.tail.pending.len();
@@ -87,8 +87,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         while let Some(mut pending) = entries.next() {
             let is_last = entries.peek().is_none();
             bytes += pending.payload_len();
-            pending.continues &= !is_last;
-            let continues = pending.continues;
+            pending.atomic_with_next &= !is_last;
+            let continues = pending.atomic_with_next;
             self.tail.last_time_ms = pending.entry.time_ms;
             self.tail.pending.push_back(pending);
             if continues {
@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         let head = &tail.pending[first];
         let position = if !tail.accepts_records() {
             NOT_LOGGED
-        } else if head.continues {
+        } else if head.atomic_with_next {
             let payload = atomic::encode_payload(tail.pending.range(first..));
             tail.log.stage(&atomic::build_record(head, &payload))
         } else {
@@ -190,7 +190,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// Completes an append. Any repair begins under the same lock, so that nothing is logged after a missing record.
     #[inline]
     pub(crate) fn finish(mut self) -> AppendResult {
-        let (rejection, repair) = match self.tail.append_error.take() {
+        let (rejection, repair_cause) = match self.tail.append_error.take() {
             Some(error) => self.on_append_error(error),
             None => (None, None),
         };
@@ -198,16 +198,16 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         let is_full = self.tail.log.bytes() >= context.options.segment_bytes;
         let needs_rotation = is_full && self.begin_rotation();
         let tail = &*self.tail;
-        let logged = tail.log.end() - tail.opened_at;
+        let logged = tail.log.end() - tail.position_at_open;
         context.counters.log_bytes.store(logged, Relaxed);
         tail.debug_check();
         AppendResult {
             ticket: tail.end(),
             rejection,
-            repair,
+            repair_cause,
             needs_rotation,
             segment: tail.log.segment(),
-            segments: tail.segments.len(),
+            segment_count: tail.segments.len(),
         }
     }
 

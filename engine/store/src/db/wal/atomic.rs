@@ -9,7 +9,7 @@
 
 use bytes::Bytes;
 
-use super::{Entry, Pending};
+use super::{Entry, PendingEntry};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::log::{LogKind, LogRecord, ReplayedRecord};
 use crate::{Error, Result};
@@ -47,7 +47,7 @@ pub(crate) fn split_atomic_record(record: &ReplayedRecord) -> Result<Vec<Replaye
 }
 
 pub(super) fn encode_payload<'a, T: 'a>(
-    entries: impl Iterator<Item = &'a Pending<T>> + Clone,
+    entries: impl Iterator<Item = &'a PendingEntry<T>> + Clone,
 ) -> Vec<u8> {
     // Preallocate: growing the buffer would leave the allocator holding freed copies of a large batch.
     let lengths = entries.clone().map(|pending| pending.payload_len() + 64);
@@ -59,7 +59,7 @@ pub(super) fn encode_payload<'a, T: 'a>(
 }
 
 /// Builds the WAL record of an atomic batch that begins with `first`.
-pub(super) fn build_record<'a, T>(first: &'a Pending<T>, payload: &'a [u8]) -> LogRecord<'a> {
+pub(super) fn build_record<'a, T>(first: &'a PendingEntry<T>, payload: &'a [u8]) -> LogRecord<'a> {
     LogRecord {
         kind: LogKind::Atomic,
         seed: 0,

@@ -12,11 +12,11 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 enum TicketStatus {
     Durable,
     /// In the current segment, up to this ticket.
-    InLog(Ticket),
+    InCurrent(Ticket),
     /// In the previous segment, which is being synced.
     InPrevious(Ticket),
     /// In a segment whose header is not synced yet.
-    Held,
+    AwaitingHeader,
     Repairing,
 }
 
@@ -39,8 +39,8 @@ impl<S: Storage, T> Tail<S, T> {
         if let Some(status) = self.status_after_rollback(ticket) {
             return status;
         }
-        if ticket.epoch < self.repaired.epoch {
-            ticket = self.repaired;
+        if ticket.epoch < self.last_repair_end.epoch {
+            ticket = self.last_repair_end;
         }
         if let Some(error) = &self.fatal_error {
             return Err(error.clone().into_kind(ErrorKind::Unknown));
@@ -53,9 +53,9 @@ impl<S: Storage, T> Tail<S, T> {
             let previous = self.previous.as_ref();
             return Ok(previous.map_or(TicketStatus::Durable, |_| TicketStatus::InPrevious(ticket)));
         }
-        match self.log.is_held() {
-            true => Ok(TicketStatus::Held),
-            false => Ok(TicketStatus::InLog(ticket)),
+        match self.log.is_buffering() {
+            true => Ok(TicketStatus::AwaitingHeader),
+            false => Ok(TicketStatus::InCurrent(ticket)),
         }
     }
 
@@ -96,24 +96,23 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         ticket: Ticket,
         level: Durability,
     ) -> Result<DurabilityResult> {
-        // The write also covers entries that other tasks appended after the ticket, so they are applied in the same
-        // batches. In a browser they may be in a later transaction, whose running out of space must not roll back this
-        // ticket's entries.
+        // Also write the entries appended after the ticket, so that they are applied in the same batches. Not in a browser:
+        // they may be in a later transaction there, which must not roll back this ticket's entries if it runs out of space.
         let includes_later = level == Durability::Written && !self.context.storage.keeps_reserve();
         loop {
             let wait = {
                 let tail = self.tail.lock();
                 match (tail.status(ticket)?, &tail.previous) {
                     (TicketStatus::Repairing, _) => return Ok(DurabilityResult::Repairing),
-                    (TicketStatus::Held, _) => None,
-                    (TicketStatus::InLog(target), _) if includes_later => {
+                    (TicketStatus::AwaitingHeader, _) => None,
+                    (TicketStatus::InCurrent(target), _) if includes_later => {
                         debug_assert!(target.position <= tail.log.end());
                         if target.position <= tail.durable_upto {
                             return Ok(DurabilityResult::Durable);
                         }
                         Some((tail.end(), true, tail.log.persist(tail.log.end(), level)))
                     }
-                    (TicketStatus::InLog(target), _) => {
+                    (TicketStatus::InCurrent(target), _) => {
                         Some((target, true, tail.log.persist(target.position, level)))
                     }
                     (TicketStatus::InPrevious(target), Some(previous)) => {
@@ -125,7 +124,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
                 }
             };
             let Some((target, is_current, write)) = wait else {
-                let is_held = |status| matches!(status, TicketStatus::Held);
+                let is_held = |status| matches!(status, TicketStatus::AwaitingHeader);
                 self.wait_while(ticket, is_held).await;
                 continue;
             };

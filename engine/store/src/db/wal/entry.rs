@@ -8,7 +8,7 @@ use crate::log::{LogKind, LogRecord, ReplayedRecord};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A no-op that begins a term, or advances the log's clock.
-    Empty,
+    NoOp,
     /// A command or a batch. The payload is never empty.
     Command(Bytes),
     /// A change of members or quorums, encoded by the ring. It does not change the stored data.
@@ -33,9 +33,9 @@ pub struct Entry {
 impl Entry {
     /// Returns the payload as stored in the WAL.
     pub fn payload(&self) -> &Bytes {
-        static NONE: Bytes = Bytes::new();
+        static EMPTY: Bytes = Bytes::new();
         match &self.content {
-            Content::Empty => &NONE,
+            Content::NoOp => &EMPTY,
             Content::Command(payload) | Content::Configuration(payload) => payload,
         }
     }
@@ -44,7 +44,7 @@ impl Entry {
         LogRecord {
             kind: match self.content {
                 Content::Configuration(_) => LogKind::Config,
-                Content::Empty | Content::Command(_) => LogKind::Entry,
+                Content::NoOp | Content::Command(_) => LogKind::Entry,
             },
             range,
             term: self.term,
@@ -65,7 +65,7 @@ impl Entry {
             seed: record.seed,
             content: match record.kind {
                 LogKind::Config => Content::Configuration(payload.clone()),
-                _ if payload.is_empty() => Content::Empty,
+                _ if payload.is_empty() => Content::NoOp,
                 _ => Content::Command(payload.clone()),
             },
         }

@@ -9,8 +9,8 @@ mod durable;
 mod entry;
 mod reader;
 mod repair;
+mod resume;
 mod segments;
-mod void;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::ReplayEnd;
 use super::context::Context;
-use crate::log::{Cut, SegmentWriter};
+use crate::log::{SegmentWriter, TornTail};
 use crate::sorted::SortedSet;
 use crate::{Error, Result, Runtime, Storage, Writer};
 
 pub(crate) use append::NOT_LOGGED;
-pub use append::{AppendResult, Pending};
+pub use append::{AppendResult, PendingEntry};
 pub(crate) use atomic::split_atomic_record;
 pub(crate) use durable::DurabilityResult;
 pub use entry::{Content, Entry};
@@ -63,12 +63,12 @@ pub(crate) struct Wal<S: Storage, R, T> {
     context: Arc<Context<S, R>>,
     tail: Mutex<Tail<S, T>>,
     /// The position after the last applied entry.
-    applied: AtomicU64,
+    applied_upto: AtomicU64,
     /// The total payload size of the pending entries.
     pending_bytes: AtomicUsize,
     is_replaying: AtomicBool,
     /// Torn tails that replay has truncated.
-    truncations: Mutex<Vec<Cut>>,
+    truncations: Mutex<Vec<TornTail>>,
 }
 
 /// The mutable state at the end of the WAL. Its lock is held only for in-memory copies, never during I/O.
@@ -80,17 +80,17 @@ struct Tail<S: Storage, T> {
     segments: VecDeque<Segment>,
     /// Older segments that replay no longer needs but that are kept for other nodes, oldest first.
     retained: VecDeque<Segment>,
-    pending: VecDeque<Pending<T>>,
+    pending: VecDeque<PendingEntry<T>>,
     /// The index that [`WalGuard::next_entry`] assigns.
     next_index: u64,
     last_time_ms: u64,
     /// The position up to which the WAL is durable enough to acknowledge writes.
     durable_upto: u64,
     /// The WAL's end position when the store was opened.
-    opened_at: u64,
+    position_at_open: u64,
     epoch: u64,
     /// The end of the last repair. It covers all entries appended in earlier epochs.
-    repaired: Ticket,
+    last_repair_end: Ticket,
     rollback: Option<repair::Rollback>,
     is_rotating: bool,
     is_repairing: bool,
@@ -124,9 +124,9 @@ impl<S: Storage, T> Tail<S, T> {
 
     /// Checks invariants in constant time, so that it can run after every append.
     fn debug_check(&self) {
-        debug_assert!(self.repaired.epoch <= self.epoch);
+        debug_assert!(self.last_repair_end.epoch <= self.epoch);
         debug_assert!(self.durable_upto <= self.log.end());
-        debug_assert!(self.previous.is_none() || self.log.is_held());
+        debug_assert!(self.previous.is_none() || self.log.is_buffering());
         debug_assert!(
             (self.segments.back()).is_some_and(|last| last.id == self.log.segment()),
             "the last segment is the one that is appended to"
@@ -151,9 +151,9 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             next_index: 1,
             last_time_ms: 0,
             durable_upto: 0,
-            opened_at: 0,
+            position_at_open: 0,
             epoch: 0,
-            repaired: Ticket::default(),
+            last_repair_end: Ticket::default(),
             rollback: None,
             is_rotating: false,
             is_repairing: false,
@@ -164,7 +164,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         Self {
             context,
             tail: Mutex::new(tail),
-            applied: AtomicU64::new(0),
+            applied_upto: AtomicU64::new(0),
             pending_bytes: AtomicUsize::new(0),
             is_replaying: AtomicBool::new(true),
             truncations: Mutex::default(),
@@ -180,8 +180,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     }
 
     /// Queues replayed entries. Returns the position up to which they must be applied.
-    pub(crate) fn queue_replayed(&self, entries: &mut VecDeque<Pending<T>>) -> u64 {
-        let bytes = entries.iter().map(Pending::payload_len).sum();
+    pub(crate) fn queue_replayed(&self, entries: &mut VecDeque<PendingEntry<T>>) -> u64 {
+        let bytes = entries.iter().map(PendingEntry::payload_len).sum();
         self.pending_bytes.fetch_add(bytes, Relaxed);
         let mut tail = self.tail.lock();
         debug_assert!(tail.pending.is_empty() && self.is_replaying());
@@ -198,11 +198,11 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         if (tail.segments.back()).is_none_or(|last| last.id != log.segment()) {
             tail.segments.push_back(Segment::of(&log));
         }
-        (tail.durable_upto, tail.opened_at) = (log.end(), log.end());
+        (tail.durable_upto, tail.position_at_open) = (log.end(), log.end());
         (tail.next_index, tail.last_time_ms) = (end.next_index, end.time_ms);
         tail.is_repairing = !is_writable;
         let applied = tail.pending.front().map_or(log.end(), |first| first.start);
-        self.applied.store(applied, Release);
+        self.applied_upto.store(applied, Release);
         tail.log = log;
         tail.debug_check();
     }
@@ -217,13 +217,13 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.is_replaying.load(SeqCst)
     }
 
-    pub(crate) fn truncations(&self) -> Vec<Cut> {
+    pub(crate) fn truncations(&self) -> Vec<TornTail> {
         self.truncations.lock().clone()
     }
 
     #[inline]
-    pub(crate) fn applied(&self) -> u64 {
-        self.applied.load(Acquire)
+    pub(crate) fn applied_upto(&self) -> u64 {
+        self.applied_upto.load(Acquire)
     }
 
     /// Whether the pending entries are below their memory budget.
@@ -234,12 +234,12 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
 
     /// Moves the durable entries from the queue to `taken`, which must be empty. The caller holds the apply lock.
     #[inline]
-    pub(crate) fn take_durable(&self, taken: &mut VecDeque<Pending<T>>) {
+    pub(crate) fn take_durable(&self, taken: &mut VecDeque<PendingEntry<T>>) {
         // Free the excess capacity left by replay or a burst of writes.
         taken.shrink_to(RETAINED_QUEUE_CAPACITY);
         let mut tail = self.tail.lock();
         let durable_upto = tail.durable_upto;
-        let is_durable = |pending: &Pending<T>| pending.position <= durable_upto;
+        let is_durable = |pending: &PendingEntry<T>| pending.position <= durable_upto;
         if tail.pending.back().is_some_and(is_durable) {
             std::mem::swap(&mut tail.pending, taken);
         }
@@ -247,13 +247,13 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             tail.pending.pop_front_if(|first| is_durable(first))
         }));
         if taken.is_empty() {
-            // A segment's header may follow the last entry, and a task may be waiting for the position after it.
-            self.applied.fetch_max(durable_upto, Release);
+            // Advance past a segment header that follows the last entry: a task may be waiting for the position after it.
+            self.applied_upto.fetch_max(durable_upto, Release);
         }
     }
 
     /// Puts taken but unapplied entries back at the front of the queue.
-    pub(crate) fn return_unapplied(&self, taken: &mut VecDeque<Pending<T>>) {
+    pub(crate) fn return_unapplied(&self, taken: &mut VecDeque<PendingEntry<T>>) {
         if !taken.is_empty() {
             let mut tail = self.tail.lock();
             taken.append(&mut tail.pending);
@@ -271,7 +271,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     /// Records that all entries up to `position` are applied.
     #[inline]
     pub(crate) fn set_applied(&self, position: u64) {
-        self.applied.store(position, Release);
+        self.applied_upto.store(position, Release);
     }
 }
 
@@ -282,7 +282,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     }
 
     /// The unapplied entries, oldest first, excluding those that the applier has taken.
-    pub(crate) fn pending(&self) -> &VecDeque<Pending<T>> {
+    pub(crate) fn pending(&self) -> &VecDeque<PendingEntry<T>> {
         &self.tail.pending
     }
 

@@ -85,11 +85,11 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
             (pending.start, pending.position) = (log.start(), log.end());
         }
         if tail.pending.is_empty() {
-            wal.applied.fetch_max(log.end(), SeqCst);
+            wal.applied_upto.fetch_max(log.end(), SeqCst);
         }
         tail.durable_upto = log.synced_upto();
         tail.epoch += 1;
-        tail.repaired = Ticket {
+        tail.last_repair_end = Ticket {
             epoch: tail.epoch,
             position: log.end(),
         };
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.await_rotation().await;
         let (has_segment, has_rotation_failed) = {
             let tail = self.tail.lock();
-            (tail.log.bytes() > 0, tail.log.is_held())
+            (tail.log.bytes() > 0, tail.log.is_buffering())
         };
         if has_segment && has_rotation_failed {
             let end = self.truncate_previous_segment(cause).await?;

@@ -229,7 +229,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     pub(crate) async fn await_copyable(&self) -> Result<()> {
         let check = || {
             let tail = self.tail.lock();
-            if !tail.log.is_held() {
+            if !tail.log.is_buffering() {
                 return Some(Ok(()));
             }
             let health = &self.context.health;

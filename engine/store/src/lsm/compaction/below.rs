@@ -18,7 +18,7 @@ impl TablesBelow {
     pub fn new(levels: &Levels, merge: &Merge) -> Self {
         let span = merge.span();
         let mut below = Vec::new();
-        if merge.to == 0 {
+        if merge.output_level == 0 {
             // Level 0 is sorted newest first, so the tables after the inputs are older. They may overlap each other, so
             // each gets its own list.
             let is_input =
@@ -29,8 +29,8 @@ impl TablesBelow {
             let older = older.filter(|table| table.span().overlaps(span));
             below.extend(older.map(|table| (vec![Arc::clone(table)], 0)));
         }
-        for level in merge.to + 1..LEVELS {
-            let run = levels.run(level, span);
+        for level in merge.output_level + 1..LEVELS {
+            let run = levels.overlapping_run(level, span);
             if !run.is_empty() {
                 below.push((run.to_vec(), 0));
             }
@@ -64,18 +64,18 @@ impl TablesBelow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lsm::compaction::Reason;
+    use crate::lsm::compaction::MergeReason;
     use crate::lsm::levels::tests::{table, tree};
     use crate::sorted::SortedSet;
 
-    fn merge(levels: &Levels, id: u64, to: usize) -> Merge {
+    fn merge(levels: &Levels, id: u64, output_level: usize) -> Merge {
         let (level, table) = levels.all().find(|(_, table)| table.id == id).unwrap();
         Merge {
             inputs: vec![(level, Arc::clone(table))],
-            to,
+            output_level,
             grandparents: Vec::new(),
             rewrite_values: SortedSet::new(),
-            reason: Reason::Manual,
+            reason: MergeReason::Manual,
         }
     }
 

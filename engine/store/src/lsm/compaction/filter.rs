@@ -34,7 +34,7 @@ pub struct RecordFilter {
     key: Vec<u8>,
     /// The snapshot stripe of the previous version of `key`.
     stripe: Option<usize>,
-    hint: usize,
+    fragment_hint: usize,
 }
 
 /// The parameters of a [`RecordFilter`].
@@ -64,7 +64,7 @@ impl RecordFilter {
             deletes: rules.deletes,
             key: Vec::new(),
             stripe: None,
-            hint: 0,
+            fragment_hint: 0,
         }
     }
 
@@ -85,9 +85,9 @@ impl RecordFilter {
             return Decision::Drop;
         }
         let snapshot_seq = self.snapshots.get(stripe).copied().unwrap_or(u64::MAX);
-        let covering_seq = self
-            .deletes
-            .covering_seq_near(&mut self.hint, record.key, snapshot_seq);
+        let covering_seq =
+            self.deletes
+                .covering_seq_near(&mut self.fragment_hint, record.key, snapshot_seq);
         if covering_seq > record.seq {
             return Decision::Drop;
         }

@@ -12,7 +12,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use super::{
-    Choice, CompactionOptions, Merge, Reason, StoreState, Targets, garbage_files, targets,
+    Compaction, CompactionOptions, LevelTargets, Merge, MergeReason, StoreState, garbage_files,
+    targets,
 };
 use crate::lsm::levels::{LAST_LEVEL, LEVELS, Levels, Span, TableMeta};
 use crate::sorted::{SortedSet, sort_cold_by_key, sort_short};
@@ -23,13 +24,13 @@ pub fn choose(
     options: &CompactionOptions,
     busy: &SortedSet<u64>,
     state: &StoreState<'_>,
-) -> Choice {
+) -> Compaction {
     let picker = Picker::new(levels, options, busy, state);
     let choice = picker.drop_deleted().or_else(|| picker.pick_by_size());
     choice
         .or_else(|| picker.pick_by_dead_records())
         .or_else(|| picker.pick_by_values_garbage())
-        .unwrap_or(Choice::Nothing)
+        .unwrap_or(Compaction::Nothing)
 }
 
 /// The sort key of a candidate table: least overlap first, then oldest.
@@ -40,7 +41,7 @@ struct Picker<'a> {
     options: &'a CompactionOptions,
     busy: &'a SortedSet<u64>,
     state: &'a StoreState<'a>,
-    targets: Targets,
+    targets: LevelTargets,
 }
 
 /// The score, in thousandths, at which a level is due for compaction.
@@ -71,24 +72,24 @@ impl<'a> Picker<'a> {
     }
 
     /// Drops the tables that are entirely covered by a newer range delete which is visible to every reader.
-    fn drop_deleted(&self) -> Option<Choice> {
+    fn drop_deleted(&self) -> Option<Compaction> {
         let deletes = self.state.deletes;
         if deletes.is_empty() {
             return None;
         }
         let hidden = |table: &TableMeta| {
-            deletes.covers_whole(table.span(), self.state.oldest_snapshot, table.largest_seq)
+            deletes.covers_span(table.span(), self.state.oldest_snapshot, table.largest_seq)
         };
         let all = self.levels.all();
         let tables: Vec<_> = all
             .filter(|(_, table)| !self.is_busy(table) && hidden(table))
             .map(|(level, table)| (level, Arc::clone(table)))
             .collect();
-        (!tables.is_empty()).then_some(Choice::Drop { tables })
+        (!tables.is_empty()).then_some(Compaction::Drop { tables })
     }
 
     /// Picks a compaction for the level that is furthest above its target and can be compacted now.
-    fn pick_by_size(&self) -> Option<Choice> {
+    fn pick_by_size(&self) -> Option<Compaction> {
         if let Some(choice) = self.move_level_0() {
             return Some(choice);
         }
@@ -101,7 +102,7 @@ impl<'a> Picker<'a> {
         for (_, level) in due {
             let choice = match level {
                 0 => self.pick_level_0(),
-                // Another merge out of the base level would delay level 0 further.
+                // Skip the base level while level 0 waits for it: another merge there would delay level 0 further.
                 _ if level_0_is_waiting && level == self.targets.base => None,
                 _ => self.pick_table(level),
             };
@@ -132,25 +133,26 @@ impl<'a> Picker<'a> {
 
     /// Whether `table` can move to level `to` without being rewritten.
     fn is_trivial_move(&self, table: &TableMeta, to: usize) -> bool {
-        self.levels.run(to, table.span()).is_empty()
+        self.levels.overlapping_run(to, table.span()).is_empty()
             && overlap_bytes(self.levels, to + 1, table.span())
                 <= self.options.grandparent_bytes_max
     }
 
     /// Moves `table` to the next level, if that needs no rewrite.
-    fn move_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
-        let to = level + 1;
-        self.is_trivial_move(table, to).then(|| Choice::Move {
-            tables: vec![(level, Arc::clone(table))],
-            to,
-        })
+    fn move_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Compaction> {
+        let output_level = level + 1;
+        self.is_trivial_move(table, output_level)
+            .then(|| Compaction::Move {
+                tables: vec![(level, Arc::clone(table))],
+                output_level,
+            })
     }
 
     /// Picks a compaction for the table in `level` with the least overlap in the next level.
-    fn pick_table(&self, level: usize) -> Option<Choice> {
+    fn pick_table(&self, level: usize) -> Option<Compaction> {
         let mut best: Option<(Rank, &Arc<TableMeta>)> = None;
         for table in self.levels.tables(level) {
-            let below = self.levels.run(level + 1, table.span());
+            let below = self.levels.overlapping_run(level + 1, table.span());
             if self.is_busy(table) || self.any_busy(below) {
                 continue;
             }
@@ -169,21 +171,23 @@ impl<'a> Picker<'a> {
             return Some(choice);
         }
         let upper = self.expand_inputs(level, table);
-        self.merge(level, upper, level + 1, Reason::Size)
+        self.merge(level, upper, level + 1, MergeReason::Size)
     }
 
     /// Expands the inputs to further tables of `level`, provided that this adds no tables from the next level.
     fn expand_inputs(&self, level: usize, table: &Arc<TableMeta>) -> Vec<Arc<TableMeta>> {
         let unexpanded = vec![Arc::clone(table)];
-        let lower = self.levels.run(level + 1, table.span());
+        let lower = self.levels.overlapping_run(level + 1, table.span());
         let Some(lower_span) = span_of(lower) else {
             return unexpanded;
         };
-        let upper = self.levels.run(level, lower_span.join(table.span()));
+        let upper = self
+            .levels
+            .overlapping_run(level, lower_span.join(table.span()));
         let Some(span) = span_of(upper) else {
             return unexpanded;
         };
-        let expanded_lower = self.levels.run(level + 1, span);
+        let expanded_lower = self.levels.overlapping_run(level + 1, span);
         let bytes = total_bytes(upper) + total_bytes(lower);
         if expanded_lower.len() != lower.len()
             || bytes > self.options.merge_bytes_max
@@ -200,10 +204,10 @@ impl<'a> Picker<'a> {
         level: usize,
         upper: Vec<Arc<TableMeta>>,
         to: usize,
-        reason: Reason,
-    ) -> Option<Choice> {
+        reason: MergeReason,
+    ) -> Option<Compaction> {
         let lower = if to > level {
-            self.levels.run(to, span_of(&upper)?).to_vec()
+            self.levels.overlapping_run(to, span_of(&upper)?).to_vec()
         } else {
             Vec::new()
         };
@@ -218,17 +222,22 @@ impl<'a> Picker<'a> {
             // A table that is rewritten in place is not split at grandparent boundaries.
             merge.grandparents.clear();
         }
-        Some(Choice::Merge(merge))
+        Some(Compaction::Merge(merge))
     }
 
     /// Builds a merge that rewrites `table` in place.
-    fn rewrite(&self, level: usize, table: &Arc<TableMeta>, reason: Reason) -> Option<Choice> {
+    fn rewrite(
+        &self,
+        level: usize,
+        table: &Arc<TableMeta>,
+        reason: MergeReason,
+    ) -> Option<Compaction> {
         self.merge(level, vec![Arc::clone(table)], level, reason)
     }
 
     /// Picks a table that consists mostly of tombstones or expired records, and pushes it down, or rewrites it in place if
     /// nothing is below it. Skips tables that are newer than the oldest snapshot, since neither would free any space.
-    fn pick_by_dead_records(&self) -> Option<Choice> {
+    fn pick_by_dead_records(&self) -> Option<Compaction> {
         for (level, table) in self.levels.all() {
             let is_mostly_dead = self.dead_percent(table) >= self.options.dead_percent;
             let needed_by_snapshot = table.largest_seq > self.state.oldest_snapshot;
@@ -236,10 +245,12 @@ impl<'a> Picker<'a> {
                 continue;
             }
             let mut deeper = level + 1..LEVELS;
-            let choice = if deeper.any(|lower| !self.levels.run(lower, table.span()).is_empty()) {
+            let choice = if deeper
+                .any(|lower| !self.levels.overlapping_run(lower, table.span()).is_empty())
+            {
                 self.push_down(level, table)
             } else {
-                self.rewrite(level, table, Reason::DeadRecords)
+                self.rewrite(level, table, MergeReason::DeadRecords)
             };
             if choice.is_some() {
                 return choice;
@@ -248,17 +259,17 @@ impl<'a> Picker<'a> {
         None
     }
 
-    fn push_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Choice> {
+    fn push_down(&self, level: usize, table: &Arc<TableMeta>) -> Option<Compaction> {
         if let Some(choice) = self.move_down(level, table) {
             return Some(choice);
         }
         let upper = vec![Arc::clone(table)];
-        self.merge(level, upper, level + 1, Reason::DeadRecords)
+        self.merge(level, upper, level + 1, MergeReason::DeadRecords)
     }
 
     fn dead_percent(&self, table: &TableMeta) -> u64 {
         let expired = match self.options.expire {
-            true => table.deadlines.expired(self.state.now_ms),
+            true => table.deadlines.estimate_expired(self.state.now_ms),
             false => 0,
         };
         // Range deletes count as tombstones, but are not included in `entries`.
@@ -269,7 +280,7 @@ impl<'a> Picker<'a> {
     }
 
     /// Picks a table that references a values file above the garbage threshold, and rewrites the table in place.
-    fn pick_by_values_garbage(&self) -> Option<Choice> {
+    fn pick_by_values_garbage(&self) -> Option<Compaction> {
         let files = garbage_files(self.levels, self.options);
         if files.is_empty() {
             return None;
@@ -278,7 +289,7 @@ impl<'a> Picker<'a> {
             |table: &TableMeta| table.values.iter().any(|used| files.contains(&used.id));
         let mut all = self.levels.all();
         let (level, table) = all.find(|(_, table)| !self.is_busy(table) && has_garbage(table))?;
-        self.rewrite(level, table, Reason::ValuesGarbage)
+        self.rewrite(level, table, MergeReason::ValuesGarbage)
     }
 }
 
@@ -287,8 +298,8 @@ pub(super) fn build_merge(
     levels: &Levels,
     options: &CompactionOptions,
     mut inputs: Vec<(usize, Arc<TableMeta>)>,
-    to: usize,
-    reason: Reason,
+    output_level: usize,
+    reason: MergeReason,
 ) -> Merge {
     // Level 0 groups are in key order, but the worker needs them newest first.
     sort_cold_by_key(&mut inputs, |(level, table)| match level {
@@ -297,13 +308,15 @@ pub(super) fn build_merge(
     });
     let mut merge = Merge {
         inputs,
-        to,
+        output_level,
         grandparents: Vec::new(),
         rewrite_values: garbage_files(levels, options),
         reason,
     };
-    if to < LAST_LEVEL && to > 0 {
-        merge.grandparents = levels.run(to + 1, merge.span()).to_vec();
+    if output_level < LAST_LEVEL && output_level > 0 {
+        merge.grandparents = levels
+            .overlapping_run(output_level + 1, merge.span())
+            .to_vec();
     }
     merge
 }
@@ -321,7 +334,7 @@ fn overlap_bytes(levels: &Levels, level: usize, span: Span<'_>) -> u64 {
     if level > LAST_LEVEL {
         0
     } else {
-        total_bytes(levels.run(level, span))
+        total_bytes(levels.overlapping_run(level, span))
     }
 }
 
@@ -330,7 +343,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::lsm::compaction::{Debt, debt};
     use crate::lsm::levels::tests::{table, tree};
-    use crate::lsm::levels::{Deadlines, Edit, EditResult, ValuesFile, ValuesRef};
+    use crate::lsm::levels::{DeadlineStats, Edit, EditResult, ValuesFile, ValuesFileRef};
     use crate::lsm::range_deletes::RangeDeletes;
 
     pub(crate) fn options() -> CompactionOptions {
@@ -342,17 +355,22 @@ pub(crate) mod tests {
     /// The kind of a compaction, the ids of its input tables and its output level.
     pub(crate) type Summary = (&'static str, Vec<u64>, usize);
 
-    pub(crate) fn summary(choice: &Choice) -> Summary {
+    pub(crate) fn summary(choice: &Compaction) -> Summary {
         let ids = choice.tables().iter().map(|(_, table)| table.id).collect();
         match choice {
-            Choice::Nothing => ("nothing", ids, 0),
-            Choice::Move { to, .. } => ("move", ids, *to),
-            Choice::Merge(merge) => ("merge", ids, merge.to),
-            Choice::Drop { .. } => ("drop", ids, 0),
+            Compaction::Nothing => ("nothing", ids, 0),
+            Compaction::Move { output_level, .. } => ("move", ids, *output_level),
+            Compaction::Merge(merge) => ("merge", ids, merge.output_level),
+            Compaction::Drop { .. } => ("drop", ids, 0),
         }
     }
 
-    fn choose_with(levels: &Levels, busy: &[u64], snapshot: u64, deletes: &RangeDeletes) -> Choice {
+    fn choose_with(
+        levels: &Levels,
+        busy: &[u64],
+        snapshot: u64,
+        deletes: &RangeDeletes,
+    ) -> Compaction {
         let mut state = StoreState::idle(1000, deletes);
         state.oldest_snapshot = snapshot;
         choose(levels, &options(), &busy.iter().copied().collect(), &state)
@@ -370,7 +388,7 @@ pub(crate) mod tests {
     }
 
     /// Builds a sorted run of `count` tables in `level`, starting at the keys "k00", "k01" and so on.
-    pub(crate) fn run(level: usize, first_id: u64, count: u64) -> Vec<(usize, TableMeta)> {
+    pub(crate) fn sorted_run(level: usize, first_id: u64, count: u64) -> Vec<(usize, TableMeta)> {
         let nth_table = |i| {
             let (start, end) = (format!("k{i:02}"), format!("k{i:02}z"));
             table(first_id + i, &start, &end, 1..=9)
@@ -389,7 +407,7 @@ pub(crate) mod tests {
         assert_eq!(pick(&tree(level_0(3))).0, "nothing");
         let mut tables = level_0(4);
         assert_eq!(pick(&tree(tables.clone())), ("merge", vec![4, 3, 2, 1], 6));
-        tables.extend(run(6, 50, 2));
+        tables.extend(sorted_run(6, 50, 2));
         let levels = tree(tables);
         assert_eq!(pick(&levels), ("merge", vec![4, 3, 2, 1, 50, 51], 6));
         assert_eq!(debt(&levels, &options()).bytes, 600);
@@ -399,7 +417,7 @@ pub(crate) mod tests {
 
     #[test]
     fn sequential_writes_use_trivial_moves() {
-        let mut tables = run(0, 1, 5);
+        let mut tables = sorted_run(0, 1, 5);
         for (i, (_, table)) in tables.iter_mut().enumerate() {
             (table.smallest_seq, table.largest_seq) = (i as u64 * 10, i as u64 * 10 + 9);
         }
@@ -422,7 +440,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_table_with_the_least_overlap_is_picked_first() {
-        let mut tables = run(6, 1, 30);
+        let mut tables = sorted_run(6, 1, 30);
         tables.push((5, table(40, "k00", "k09", 20..=29)));
         tables.push((5, table(41, "k10", "k12", 20..=29)));
         tables.push((5, table(42, "k13", "k29", 20..=29)));
@@ -449,7 +467,7 @@ pub(crate) mod tests {
 
     #[test]
     fn inputs_expand_to_neighbours_that_add_no_overlap() {
-        let mut tables = run(6, 1, 30);
+        let mut tables = sorted_run(6, 1, 30);
         tables.push((6, table(60, "m", "p", 1..=9)));
         tables.push((5, table(40, "k00", "k14", 20..=29)));
         tables.push((5, table(41, "k15", "k29", 20..=29)));
@@ -475,7 +493,7 @@ pub(crate) mod tests {
     #[test]
     fn expired_tables_are_rewritten() {
         let mut expired = table(1, "a", "c", 10..=19);
-        expired.deadlines = Deadlines {
+        expired.deadlines = DeadlineStats {
             count: 8,
             min_ms: 1,
             max_ms: 900,
@@ -506,7 +524,7 @@ pub(crate) mod tests {
     #[test]
     fn tables_referencing_garbage_values_files_are_rewritten_in_place() {
         let mut first = table(1, "a", "c", 10..=19);
-        first.values = vec![ValuesRef { id: 9, bytes: 20 }];
+        first.values = vec![ValuesFileRef { id: 9, bytes: 20 }];
         let edit = Edit {
             add: vec![
                 (6, Arc::new(first)),
@@ -518,10 +536,10 @@ pub(crate) mod tests {
         let EditResult { levels, .. } = Levels::default().apply(&edit).unwrap();
         let found = choose_with(&levels, &[], u64::MAX, &RangeDeletes::default());
         assert_eq!(summary(&found), ("merge", vec![1], 6));
-        let Choice::Merge(merge) = found else {
+        let Compaction::Merge(merge) = found else {
             unreachable!()
         };
-        assert_eq!(merge.reason, Reason::ValuesGarbage);
+        assert_eq!(merge.reason, MergeReason::ValuesGarbage);
         assert_eq!(merge.rewrite_values, SortedSet::from([9]));
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::leveled::build_merge;
-use super::{Choice, CompactionOptions, Reason, StoreState};
+use super::{Compaction, CompactionOptions, MergeReason, StoreState};
 use crate::lsm::levels::{LAST_LEVEL, LEVELS, Levels, Span, TableMeta};
 use crate::sorted::{SortedSet, sort_cold};
 
@@ -18,7 +18,7 @@ pub fn manual(
     busy: &SortedSet<u64>,
     state: &StoreState<'_>,
     upto_seq: u64,
-) -> Choice {
+) -> Compaction {
     let mut seeds: Vec<&Arc<TableMeta>> = levels
         .all()
         .filter(|(level, table)| *level < LAST_LEVEL && table.smallest_seq <= upto_seq)
@@ -27,7 +27,7 @@ pub fn manual(
     sort_cold(&mut seeds, |a, b| {
         (&a.smallest, a.id).cmp(&(&b.smallest, b.id))
     });
-    let merge = |inputs| build_merge(levels, options, inputs, LAST_LEVEL, Reason::Manual);
+    let merge = |inputs| build_merge(levels, options, inputs, LAST_LEVEL, MergeReason::Manual);
     let needs_rewrite = |table: &TableMeta| has_dead_records(table, options, state);
     for seed in seeds {
         let inputs = overlap_closure(levels, seed.span(), upto_seq);
@@ -35,17 +35,17 @@ pub fn manual(
             continue;
         }
         return match &inputs[..] {
-            [(_, table)] if !needs_rewrite(table) => Choice::Move {
+            [(_, table)] if !needs_rewrite(table) => Compaction::Move {
                 tables: inputs,
-                to: LAST_LEVEL,
+                output_level: LAST_LEVEL,
             },
-            _ => Choice::Merge(merge(inputs)),
+            _ => Compaction::Merge(merge(inputs)),
         };
     }
     let mut tables = levels.tables(LAST_LEVEL).iter();
     match tables.find(|table| !busy.contains(&table.id) && needs_rewrite(table)) {
-        Some(table) => Choice::Merge(merge(vec![(LAST_LEVEL, Arc::clone(table))])),
-        None => Choice::Nothing,
+        Some(table) => Compaction::Merge(merge(vec![(LAST_LEVEL, Arc::clone(table))])),
+        None => Compaction::Nothing,
     }
 }
 
@@ -60,7 +60,7 @@ fn overlap_closure(levels: &Levels, span: Span<'_>, upto_seq: u64) -> Vec<(usize
         let older = level_0.filter(|table| table.smallest_seq <= upto_seq);
         let mut next: Vec<_> = older.map(|table| (0, table)).collect();
         for level in 1..LEVELS {
-            let run = levels.run(level, joined).iter();
+            let run = levels.overlapping_run(level, joined).iter();
             next.extend(run.map(|table| (level, Arc::clone(table))));
         }
         if next.len() == inputs.len() {

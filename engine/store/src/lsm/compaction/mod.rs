@@ -1,4 +1,4 @@
-//! Compaction policy: which tables to merge, and which records survive. A worker executes the resulting [`Choice`]; this
+//! Compaction policy: which tables to merge, and which records survive. A worker executes the resulting [`Compaction`]; this
 //! module opens no tables, reads no clocks and does no I/O.
 
 pub mod below;
@@ -17,7 +17,7 @@ use super::range_deletes::RangeDeletes;
 use crate::sorted::{SortedSet, sort_short};
 
 pub use manual::manual;
-pub use targets::{Debt, Targets, debt, targets};
+pub use targets::{Debt, LevelTargets, debt, targets};
 
 const MIN_TABLE_BYTES: u64 = 1 << 20;
 const MIN_BASE_BYTES: u64 = 8 << 20;
@@ -91,7 +91,7 @@ impl CompactionOptions {
     /// Adapts the options to a store of about `live_bytes` that must not use much more disk space. A merge's inputs and
     /// outputs coexist on disk, so each merge may cover only a fraction of the store.
     #[must_use]
-    pub fn within(&self, live_bytes: u64) -> Self {
+    pub fn for_limited_space(&self, live_bytes: u64) -> Self {
         let scaled = Self::for_memtables_of((live_bytes / 96).min(2 * self.table_bytes));
         Self {
             garbage_percent: 30,
@@ -105,7 +105,7 @@ impl CompactionOptions {
     /// Adapts the options to a full disk. Values files are rewritten at a low garbage threshold, and one at a time, because
     /// the released reserve is the only free space.
     #[must_use]
-    pub fn when_full(self) -> Self {
+    pub fn for_full_disk(self) -> Self {
         Self {
             garbage_percent: self.full_garbage_percent,
             max_rewritten_bytes: 1,
@@ -121,12 +121,12 @@ pub struct StoreState<'a> {
     pub oldest_snapshot: u64,
     /// The time used for expiry. Must not be later than any reader's clock.
     pub now_ms: u64,
-    /// The range deletes in tables. Unflushed ones are excluded: losing an unsynced WAL must not undo the reason for which
-    /// a table was dropped.
+    /// The range deletes in tables. Unflushed ones are excluded: a crash could lose one with the unsynced WAL after it has
+    /// caused a table to be dropped.
     pub deletes: &'a RangeDeletes,
-    /// Records up to this sequence number are in the levels or will be flushed from a memtable: no table that is being
-    /// written elsewhere can sort among them. `u64::MAX` if there are no such tables.
-    pub complete_upto: u64,
+    /// Above this sequence number, a table that is older than existing ones may still be added, because of an ingestion.
+    /// `u64::MAX` if that cannot happen.
+    pub ingest_horizon: u64,
 }
 
 #[cfg(test)]
@@ -137,14 +137,14 @@ impl<'a> StoreState<'a> {
             oldest_snapshot: u64::MAX,
             now_ms,
             deletes,
-            complete_upto: u64::MAX,
+            ingest_horizon: u64::MAX,
         }
     }
 }
 
 /// The trigger of a merge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reason {
+pub enum MergeReason {
     /// Level 0 has too many tables.
     Level0,
     /// A level exceeds its target size.
@@ -163,14 +163,14 @@ pub struct Merge {
     /// The input tables with their levels, in the order of [`Levels::all`].
     pub inputs: Vec<(usize, Arc<TableMeta>)>,
     /// The output level.
-    pub to: usize,
+    pub output_level: usize,
     /// The tables in the level below the output level that the outputs may overlap, in key order. See
     /// [`split::OutputSplitter`].
     pub grandparents: Vec<Arc<TableMeta>>,
     /// The values files whose live values are copied to a new file.
     pub rewrite_values: SortedSet<u64>,
     /// The trigger of this merge.
-    pub reason: Reason,
+    pub reason: MergeReason,
 }
 
 impl Merge {
@@ -188,7 +188,7 @@ impl Merge {
 
 /// The next compaction, as chosen by the policy.
 #[derive(Clone, Debug)]
-pub enum Choice {
+pub enum Compaction {
     /// No compaction is due, or the tables that it needs are busy.
     Nothing,
     /// A trivial move: tables change level without being rewritten.
@@ -196,7 +196,7 @@ pub enum Choice {
         /// The tables and their levels.
         tables: Vec<(usize, Arc<TableMeta>)>,
         /// The destination level.
-        to: usize,
+        output_level: usize,
     },
     /// Merges tables into new ones.
     Merge(Merge),
@@ -207,7 +207,7 @@ pub enum Choice {
     },
 }
 
-impl Choice {
+impl Compaction {
     /// Returns the input tables, which are busy until the compaction finishes.
     pub fn tables(&self) -> &[(usize, Arc<TableMeta>)] {
         match self {

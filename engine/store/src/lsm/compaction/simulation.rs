@@ -8,8 +8,8 @@ use super::below::TablesBelow;
 use super::filter::{Decision, FilterRules, RecordFilter};
 use super::leveled::choose;
 use super::split::OutputSplitter;
-use super::{Choice, CompactionOptions, Merge, StoreState, debt, manual};
-use crate::lsm::levels::{Deadlines, Edit, LAST_LEVEL, LEVELS, Levels, TableMeta};
+use super::{Compaction, CompactionOptions, Merge, StoreState, debt, manual};
+use crate::lsm::levels::{DeadlineStats, Edit, LAST_LEVEL, LEVELS, Levels, TableMeta};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{Kind, Record};
 use crate::sorted::{SortedMap, SortedSet};
@@ -93,7 +93,7 @@ impl Tree {
             entries: entries.len() as u64,
             deletes: entries.iter().filter(|entry| !entry.2).count() as u64,
             range_deletes: 0,
-            deadlines: Deadlines::default(),
+            deadlines: DeadlineStats::default(),
             values: Vec::new(),
         };
         self.contents.insert(self.next_id, entries);
@@ -101,7 +101,7 @@ impl Tree {
         self.next_id += 1;
     }
 
-    fn choice(&self) -> Choice {
+    fn next_compaction(&self) -> Compaction {
         let state = StoreState::idle(0, &self.deletes);
         choose(&self.levels, &self.options, &SortedSet::new(), &state)
     }
@@ -109,25 +109,31 @@ impl Tree {
     /// Compacts until nothing is due.
     fn quiesce(&mut self) {
         for _ in 0..1000 {
-            match self.choice() {
-                Choice::Nothing => return,
+            match self.next_compaction() {
+                Compaction::Nothing => return,
                 choice => self.execute(choice),
             }
         }
         panic!("compaction does not terminate: {:?}", self.shape());
     }
 
-    fn execute(&mut self, choice: Choice) {
+    fn execute(&mut self, choice: Compaction) {
         let mut edit = Edit::default();
         let inputs = choice.tables().iter();
         edit.remove.extend(inputs.map(|(_, table)| table.id));
         match choice {
-            Choice::Nothing => return,
-            Choice::Move { tables, to } => {
-                edit.add = tables.into_iter().map(|(_, table)| (to, table)).collect();
+            Compaction::Nothing => return,
+            Compaction::Move {
+                tables,
+                output_level,
+            } => {
+                edit.add = tables
+                    .into_iter()
+                    .map(|(_, table)| (output_level, table))
+                    .collect();
             }
-            Choice::Merge(merge) => self.merge(&merge, &mut edit),
-            Choice::Drop { .. } => {}
+            Compaction::Merge(merge) => self.merge(&merge, &mut edit),
+            Compaction::Drop { .. } => {}
         }
         self.levels = self.levels.apply(&edit).unwrap().levels;
         let live_ids: SortedSet<u64> = self.levels.all().map(|(_, table)| table.id).collect();
@@ -142,7 +148,7 @@ impl Tree {
         let mut below = TablesBelow::new(&self.levels, merge);
         let mut splitter = OutputSplitter::new(merge, &self.options);
         let mut filter = RecordFilter::new(FilterRules {
-            zero_seqs: merge.to == LAST_LEVEL,
+            zero_seqs: merge.output_level == LAST_LEVEL,
             ..FilterRules::default()
         });
         let mut out: Vec<Entry> = Vec::new();
@@ -158,12 +164,12 @@ impl Tree {
                 Decision::Keep | Decision::Tombstone => seq,
             };
             if splitter.should_split_before(&bytes, out.len() as u64) {
-                self.write_table(merge.to, std::mem::take(&mut out), edit);
+                self.write_table(merge.output_level, std::mem::take(&mut out), edit);
             }
             out.push((key, seq, put));
         }
         if !out.is_empty() {
-            self.write_table(merge.to, out, edit);
+            self.write_table(merge.output_level, out, edit);
         }
     }
 
@@ -319,7 +325,7 @@ fn manual_compaction_moves_all_data_to_the_last_level() {
     let mut compactions = 0;
     loop {
         let choice = manual(&tree.levels, &tree.options, &busy, &state, upto_seq);
-        if matches!(choice, Choice::Nothing) {
+        if matches!(choice, Compaction::Nothing) {
             break;
         }
         tree.execute(choice);

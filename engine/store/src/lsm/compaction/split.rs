@@ -59,17 +59,17 @@ impl OutputSplitter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lsm::compaction::Reason;
+    use crate::lsm::compaction::MergeReason;
     use crate::lsm::levels::tests::table;
     use crate::sorted::SortedSet;
 
     fn splitter(grandparents: Vec<TableMeta>) -> OutputSplitter {
         let merge = Merge {
             inputs: Vec::new(),
-            to: 1,
+            output_level: 1,
             grandparents: grandparents.into_iter().map(Arc::new).collect(),
             rewrite_values: SortedSet::new(),
-            reason: Reason::Size,
+            reason: MergeReason::Size,
         };
         let mut options = CompactionOptions::for_memtables_of(2000);
         options.grandparent_bytes_max = 250;

@@ -5,7 +5,7 @@ use crate::lsm::levels::{LAST_LEVEL, LEVELS, Levels};
 
 /// The target size of each level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Targets {
+pub struct LevelTargets {
     /// The level that level 0 is merged into.
     pub base: usize,
     /// The target in bytes for each level; 0 for levels above the base.
@@ -13,7 +13,7 @@ pub struct Targets {
 }
 
 /// Computes the level targets from the tree's current size.
-pub fn targets(levels: &Levels, options: &CompactionOptions) -> Targets {
+pub fn targets(levels: &Levels, options: &CompactionOptions) -> LevelTargets {
     let ratio = options.level_ratio.max(2);
     let max_base_bytes = options.base_bytes.max(1);
     let first = (1..LEVELS).find(|&level| levels.bytes(level) > 0);
@@ -33,7 +33,7 @@ pub fn targets(levels: &Levels, options: &CompactionOptions) -> Targets {
         *level = target;
         target = target.saturating_mul(ratio);
     }
-    Targets { base, bytes }
+    LevelTargets { base, bytes }
 }
 
 /// The compaction backlog.
@@ -69,18 +69,18 @@ pub fn debt(levels: &Levels, options: &CompactionOptions) -> Debt {
 
 #[cfg(test)]
 mod tests {
-    use super::super::leveled::tests::{options, run};
+    use super::super::leveled::tests::{options, sorted_run};
     use super::*;
     use crate::lsm::levels::tests::tree;
 
     #[test]
     fn targets_are_sized_from_the_bottom_up() {
-        let targets_for = |tables| targets(&tree(run(6, 1, tables)), &options());
-        let Targets { base, bytes } = targets_for(4);
+        let targets_for = |tables| targets(&tree(sorted_run(6, 1, tables)), &options());
+        let LevelTargets { base, bytes } = targets_for(4);
         assert_eq!((base, bytes[6]), (6, 400));
-        let Targets { base, bytes } = targets_for(30);
+        let LevelTargets { base, bytes } = targets_for(30);
         assert_eq!((base, bytes[5], bytes[6]), (5, 300, 3000));
-        let Targets { base, bytes } = targets_for(50);
+        let LevelTargets { base, bytes } = targets_for(50);
         assert_eq!((base, bytes[4], bytes[5]), (4, 50, 500));
     }
 }

@@ -17,7 +17,7 @@ pub(crate) fn table(id: u64, start: &str, end: &str, seqs: RangeInclusive<u64>) 
         entries: 10,
         deletes: 0,
         range_deletes: 0,
-        deadlines: Deadlines::default(),
+        deadlines: DeadlineStats::default(),
         values: Vec::new(),
     }
 }
@@ -62,7 +62,7 @@ fn lookups_check_the_newest_table_first() {
 #[test]
 fn overlap_search_respects_every_kind_of_bound() {
     let levels = sample();
-    let run = |start: &'static [u8], end| ids(levels.run(1, Span { start, end }));
+    let run = |start: &'static [u8], end| ids(levels.overlapping_run(1, Span { start, end }));
     assert_eq!(run(b"c", Bound::Included(b"d")), [3, 4]);
     assert_eq!(run(b"c", Bound::Excluded(b"d")), [3]);
     assert_eq!(run(b"ca", Bound::Excluded(b"d")), [] as [u64; 0]);
@@ -155,7 +155,7 @@ fn invalid_edits_are_rejected() {
 #[test]
 fn a_values_file_lives_as_long_as_a_table_refers_to_it() {
     let mut first = table(1, "a", "b", 1..=2);
-    first.values = vec![ValuesRef { id: 100, bytes: 60 }];
+    first.values = vec![ValuesFileRef { id: 100, bytes: 60 }];
     let edit = Edit {
         add: vec![(0, Arc::new(first.clone()))],
         values: vec![
@@ -170,7 +170,7 @@ fn a_values_file_lives_as_long_as_a_table_refers_to_it() {
     assert_eq!(applied.levels.total_bytes(), 190);
 
     let mut second = table(2, "a", "b", 1..=2);
-    second.values = vec![ValuesRef { id: 100, bytes: 20 }];
+    second.values = vec![ValuesFileRef { id: 100, bytes: 20 }];
     let edit = Edit {
         remove: vec![1],
         add: vec![(1, Arc::new(second))],

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{StagedSnapshot, corrupt, require, take_bytes, take_delta, take_u32, take_u64};
 use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::lsm::levels::{Deadlines, Edit, LEVELS, Levels, TableMeta, ValuesFile, ValuesRef};
+use crate::lsm::levels::{
+    DeadlineStats, Edit, LEVELS, Levels, TableMeta, ValuesFile, ValuesFileRef,
+};
 use crate::{Object, Result};
 
 pub(super) fn put_levels(out: &mut Vec<u8>, levels: &Levels) {
@@ -135,11 +137,11 @@ fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
     let deletes = take_u64(input, "number of tombstones")?;
     let range_deletes = take_u64(input, "number of range deletes")?;
     let deadlines = match take_u64(input, "number of deadlines")? {
-        0 => Deadlines::default(),
+        0 => DeadlineStats::default(),
         count => {
             let min_ms = take_u64(input, "earliest deadline")?;
             let max_ms = take_delta(min_ms, input, "latest deadline")?;
-            Deadlines {
+            DeadlineStats {
                 count,
                 min_ms,
                 max_ms,
@@ -148,7 +150,7 @@ fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
     };
     let mut values = Vec::new();
     for _ in 0..take_u64(input, "number of values references")? {
-        values.push(ValuesRef {
+        values.push(ValuesFileRef {
             id: take_u64(input, "values reference")?,
             bytes: take_u64(input, "values reference")?,
         });

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::lsm::levels::tests::{table, tree};
-use crate::lsm::levels::{Deadlines, Edit, LEVELS, ValuesRef};
+use crate::lsm::levels::{DeadlineStats, Edit, LEVELS, ValuesFileRef};
 
 fn staged(number: u64) -> StagedSnapshot {
     StagedSnapshot {
@@ -28,19 +28,21 @@ fn range_record(number: u32) -> impl Strategy<Value = RangeRecord> {
         any::<i64>(),
         any::<u32>(),
     );
-    (numbers, rest).prop_map(move |(n, (vote, configuration, keys, flags))| RangeRecord {
-        range: number,
-        term: n[0],
-        vote,
-        configuration: configuration.into(),
-        applied_index: n[1],
-        applied_term: n[2],
-        applied_time_ms: n[3],
-        log_start_index: n[4],
-        incarnation: u128::from(n[5]) << 64 | u128::from(n[4]),
-        keys,
-        flags,
-    })
+    (numbers, rest).prop_map(
+        move |(n, (vote, configuration, key_count, flags))| RangeRecord {
+            range: number,
+            term: n[0],
+            vote,
+            configuration: configuration.into(),
+            applied_index: n[1],
+            applied_term: n[2],
+            applied_time_ms: n[3],
+            log_start_index: n[4],
+            incarnation: u128::from(n[5]) << 64 | u128::from(n[4]),
+            key_count,
+            flags,
+        },
+    )
 }
 
 /// Varied levels, generated from a few random numbers.
@@ -63,14 +65,14 @@ fn levels(tables: Vec<(u8, u8, u64, u64)>) -> Levels {
             table.largest = Bound::Excluded(format!("k{i:03}y").into_bytes().into());
         }
         if shape % 2 == 0 {
-            table.deadlines = Deadlines {
+            table.deadlines = DeadlineStats {
                 count: 3,
                 min_ms: deadline,
                 max_ms: deadline.saturating_add(77),
             };
         }
         if i == 0 || shape % 5 == 0 {
-            table.values = vec![ValuesRef { id: 1000, bytes: 7 }];
+            table.values = vec![ValuesFileRef { id: 1000, bytes: 7 }];
         }
         edit.add
             .push((usize::from(level) % LEVELS, Arc::new(table)));
@@ -89,9 +91,9 @@ fn manifest() -> impl Strategy<Value = Manifest> {
     (tables, ranges, ids, numbers, settings).prop_map(|(tables, ranges, ids, n, settings)| {
         Manifest {
             store_id: ids.0,
-            host_epoch: ids.1,
-            clean: ids.2,
-            typed: ids.3,
+            boot_id: ids.1,
+            clean_shutdown: ids.2,
+            has_value_types: ids.3,
             next_object: n[0].max(1001),
             applied_seq: n[1],
             log_start: n[2],
@@ -121,9 +123,9 @@ fn a_new_store_round_trips() {
 
 #[test]
 fn only_typed_stores_use_the_newest_format_version() {
-    for (typed, version) in [(false, 1), (true, 4)] {
+    for (has_value_types, version) in [(false, 1), (true, 4)] {
         let manifest = Manifest {
-            typed,
+            has_value_types,
             ..Manifest::default()
         };
         let blob = manifest.encode();

@@ -126,7 +126,7 @@ impl<R: Reader> TableCursor<R> {
                 State::NeedsIndex(handle) => (BlockKind::Index, handle),
                 State::NeedsData(handle) => (BlockKind::Data, handle),
             };
-            match self.load_now(kind, handle) {
+            match self.try_load(kind, handle) {
                 Some(block) => self.enter_block(block?)?,
                 None => return Ok(Position::Refill),
             }
@@ -206,7 +206,7 @@ impl<R: Reader> TableCursor<R> {
     }
 
     /// Loads a block without waiting, if it was read ahead, is pinned or cached, or is in the storage's memory.
-    fn load_now(&mut self, kind: BlockKind, handle: BlockHandle) -> Option<Result<Block>> {
+    fn try_load(&mut self, kind: BlockKind, handle: BlockHandle) -> Option<Result<Block>> {
         let table = self.table.inner();
         if kind == BlockKind::Data
             && let Some(stored) = self.read_ahead.get(handle)
@@ -329,7 +329,7 @@ impl<R: Reader> Cursor for TableCursor<R> {
                 State::NeedsData(handle) => (BlockKind::Data, handle),
                 State::Record | State::End => return self.drive(),
             };
-            let block = match self.load_now(kind, handle) {
+            let block = match self.try_load(kind, handle) {
                 Some(block) => block?,
                 None => {
                     let plan = self.plan_read(kind, handle);

@@ -1,9 +1,9 @@
 //! SSTables: immutable files of sorted records.
 //!
 //! ```text
-//! table = data block (stored), one behind the other
-//!       | filter block (stored), one behind the other
-//!       | index block (stored), one behind the other
+//! table = data blocks (stored)
+//!       | filter blocks (stored)
+//!       | index blocks (stored)
 //!       | top index block (stored)
 //!       | range deletes (stored; absent if there are none)
 //!       | properties (stored)

@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn the_span_covers_all_range_deletes() {
-        let delete = |start, end| RangeDelete::of_text(start, end, 1);
+        let delete = |start, end| RangeDelete::from_strs(start, end, 1);
         assert_eq!(RangeDeleteSpan::of(&[]), None);
         let span = RangeDeleteSpan::of(&[delete("c", Some("d")), delete("b", Some("x"))]).unwrap();
         assert_eq!(&*span.start, b"b");

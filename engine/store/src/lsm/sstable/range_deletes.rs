@@ -73,8 +73,8 @@ mod tests {
     #[test]
     fn range_deletes_round_trip_and_truncation_is_rejected() {
         let range_deletes = vec![
-            RangeDelete::of_text("a", Some("b"), 300),
-            RangeDelete::of_text("", None, 1),
+            RangeDelete::from_strs("a", Some("b"), 300),
+            RangeDelete::from_strs("", None, 1),
         ];
         let bytes = encode(&range_deletes);
         assert_eq!(decode(&bytes).unwrap(), range_deletes);

@@ -160,7 +160,7 @@ impl<R: Reader> Table<R> {
                 LookupState::Done(found) => return Ok(found),
                 LookupState::NeedsBlock(request) => request,
             };
-            let block = match table.read_block_now(request.kind, request.handle, trace) {
+            let block = match table.try_read_block(request.kind, request.handle, trace) {
                 Some(block) => block?,
                 None => table.read_block(request, trace).await?,
             };
@@ -169,7 +169,7 @@ impl<R: Reader> Table<R> {
     }
 
     /// A non-blocking [`Self::get`]. Returns `None` if a block would have to be read from disk.
-    pub fn get_now<T: Trace>(
+    pub fn try_get<T: Trace>(
         &self,
         hash: u64,
         key: &[u8],
@@ -186,7 +186,7 @@ impl<R: Reader> Table<R> {
                 Ok(LookupState::NeedsBlock(request)) => request,
             };
             next = table
-                .read_block_now(request.kind, request.handle, trace)?
+                .try_read_block(request.kind, request.handle, trace)?
                 .and_then(|block| table.process_block(&lookup, request, &block, trace));
         }
     }
@@ -367,7 +367,7 @@ impl<R: Reader> TableInner<R> {
 
     /// Returns a block from the cache or the storage's memory, or `None` if reading it would block.
     #[inline]
-    fn read_block_now<T: Trace>(
+    fn try_read_block<T: Trace>(
         &self,
         kind: BlockKind,
         handle: BlockHandle,

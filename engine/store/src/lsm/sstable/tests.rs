@@ -298,7 +298,7 @@ fn sample() -> (Vec<OwnedRecord>, Vec<RangeDelete>) {
             records.push(record);
         }
     }
-    (records, vec![RangeDelete::of_text("x", Some("y"), 50)])
+    (records, vec![RangeDelete::from_strs("x", Some("y"), 50)])
 }
 
 #[test]
@@ -434,7 +434,7 @@ fn records_that_exceed_the_limits_are_rejected() {
         let error = writer.add(record.record()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid);
     }
-    let empty = RangeDelete::of_text("a", Some("a"), 1);
+    let empty = RangeDelete::from_strs("a", Some("a"), 1);
     assert!(writer.add_range_delete(&empty).is_err());
     let longest = put(vec![1; MAX_KEY_BYTES], MAX_SEQ, "v");
     writer.add(longest.record()).unwrap();

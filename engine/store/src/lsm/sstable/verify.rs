@@ -48,7 +48,7 @@ struct Verifier<'a, R> {
     table: &'a TableInner<R>,
     errors: Vec<Error>,
     /// Whether every data block was readable. If not, the counts cannot match the properties.
-    complete: bool,
+    all_blocks_read: bool,
     filter: Vec<Option<Bytes>>,
     /// The filter blocks for which a missing key has already been reported.
     reported_filters: SortedSet<u32>,
@@ -65,7 +65,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
         Self {
             table,
             errors: Vec::new(),
-            complete: true,
+            all_blocks_read: true,
             filter: Vec::new(),
             reported_filters: SortedSet::new(),
             stats: PropertiesBuilder::default(),
@@ -173,14 +173,14 @@ impl<'a, R: Reader> Verifier<'a, R> {
                         .await
                 }
                 Err(error) => {
-                    self.complete = false;
+                    self.all_blocks_read = false;
                     // The start of the next index block's data is now unknown.
                     self.data_end = u64::MAX;
                     self.errors.push(error);
                 }
             }
         }
-        if self.complete {
+        if self.all_blocks_read {
             if self.index_end != self.table.footer.top_index.offset {
                 self.report(self.index_end, "bytes not covered by the index");
             }
@@ -203,7 +203,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             match self.read_block(handle, self.table.footer.data()).await {
                 Ok(block) => self.check_data_block(&block, handle.offset, &separator),
                 Err(error) => {
-                    self.complete = false;
+                    self.all_blocks_read = false;
                     self.errors.push(error);
                 }
             }
@@ -235,7 +235,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             violations.push(error.0);
         }
         for detail in violations {
-            self.complete = false;
+            self.all_blocks_read = false;
             self.report(offset, detail);
         }
         entries
@@ -269,7 +269,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             *seq = Reverse(record.seq);
         });
         if let Err(error) = result {
-            self.complete = false;
+            self.all_blocks_read = false;
             violations.insert(error.0);
         }
         if let Some((key, _)) = &self.last {
@@ -298,7 +298,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
     }
 
     fn check_properties(&mut self) {
-        if !self.complete {
+        if !self.all_blocks_read {
             return;
         }
         let footer = &self.table.footer;

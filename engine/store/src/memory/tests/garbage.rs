@@ -13,7 +13,7 @@ fn run_queue(memory: &Arc<Memory>, items: Range<u64>, backlog: u64) {
             continue;
         };
         let tombstone = delete(&popped, 2 * item + 1);
-        if overwrite(&mut set, &tombstone, 0) != Overwrite::Done {
+        if overwrite(&mut set, &tombstone, 0) != OverwriteResult::Done {
             apply(&mut set, &tombstone);
         }
     }
@@ -44,7 +44,7 @@ fn a_tombstone_overwritten_by_a_value_keeps_its_chunk() {
     let mut set = memory.chunk_set();
     apply(&mut set, &put(b"key", 1, b"one"));
     for record in [delete(b"key", 2), put(b"key", 3, b"two")] {
-        assert_eq!(overwrite(&mut set, &record, 0), Overwrite::Done);
+        assert_eq!(overwrite(&mut set, &record, 0), OverwriteResult::Done);
     }
     drop(set);
     apply(&mut memory.chunk_set(), &put(b"other", 4, b""));

@@ -12,13 +12,13 @@ fn an_overwrite_accepts_any_value_that_fits_and_preserves_adjacent_records() {
     for (seq, len) in (3..).zip([40, 0, 33, 1, 40]) {
         let value = vec![seq as u8; len];
         let outcome = overwrite(&mut set, &put(b"key", seq, &value), 0);
-        assert_eq!(outcome, Overwrite::Done);
+        assert_eq!(outcome, OverwriteResult::Done);
         assert_eq!(get(&memory, b"key"), Some((seq, Kind::PUT, value)));
         assert_eq!(get(&memory, b"next").unwrap().2, b"neighbour");
         assert_eq!(set.chunks().records().count(), 2);
     }
     let outcome = overwrite(&mut set, &put(b"key", 9, &[0; 41]), 0);
-    assert_eq!(outcome, Overwrite::Resized);
+    assert_eq!(outcome, OverwriteResult::Resized);
 }
 
 #[test]
@@ -31,11 +31,11 @@ fn an_overwrite_sets_a_deadline_only_if_the_record_has_a_deadline_word() {
     };
     apply(&mut set, &with_deadline(b"plain", 1, 0));
     let outcome = overwrite(&mut set, &with_deadline(b"plain", 2, 5), 0);
-    assert_eq!(outcome, Overwrite::Declined);
+    assert_eq!(outcome, OverwriteResult::Declined);
     apply(&mut set, &with_deadline(b"timed", 3, 5));
     for (seq, deadline_ms) in [(4, 0), (5, 9)] {
         let record = with_deadline(b"timed", seq, deadline_ms);
-        assert_eq!(overwrite(&mut set, &record, 0), Overwrite::Done);
+        assert_eq!(overwrite(&mut set, &record, 0), OverwriteResult::Done);
         assert_eq!(set.chunks().records().last().unwrap().1, record);
     }
 }
@@ -48,7 +48,7 @@ fn records_that_are_pinned_or_in_another_memtable_are_not_overwritten() {
     apply(&mut active, &put(b"new", 2, b"two"));
     for (key, floor) in [(b"old", 0), (b"new", 2), (b"nil", 0)] {
         let outcome = overwrite(&mut active, &put(key, 3, b"six"), floor);
-        assert_eq!(outcome, Overwrite::Declined);
+        assert_eq!(outcome, OverwriteResult::Declined);
     }
     assert_eq!(get(&memory, b"old").unwrap().2, b"one");
     assert_eq!(get(&memory, b"new").unwrap().2, b"two");

@@ -67,8 +67,9 @@ impl RangeTable {
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<RelogOutcome> {
         let live = self.ranges.iter().filter(|(_, state)| !state.destroyed);
-        let mut flushed: SortedMap<u32, u64> =
-            live.map(|(&range, state)| (range, state.flushed)).collect();
+        let mut flushed: SortedMap<u32, u64> = live
+            .map(|(&range, state)| (range, state.flushed_index))
+            .collect();
         for record in self.current_records(frozen.memtable.id) {
             flushed.insert(record.range, record.applied_index);
         }
@@ -81,7 +82,7 @@ impl RangeTable {
         for (&range, state) in &mut self.ranges {
             state.log_index.trim(wal.oldest_position());
             let flushed_index = flushed.get(&range).copied().unwrap_or(u64::MAX);
-            for (index, cached) in state.cached.iter_mut() {
+            for (index, cached) in state.cached_entries.iter_mut() {
                 if index > flushed_index && cached.position <= first.start {
                     cached.position = wal.log_copy(&cached.entry.record(range))?;
                 }
@@ -101,10 +102,10 @@ impl RangeTable {
         let mut bytes = 0;
         for (range, state) in &self.ranges {
             let flushed_index = flushed.get(range).copied().unwrap_or(u64::MAX);
-            for (index, cached) in state.cached.iter() {
+            for (index, cached) in state.cached_entries.iter() {
                 if index > flushed_index && cached.position <= start {
                     bytes += cached.entry.payload().len() as u64 + 64;
-                    if state.replacing.is_some() || bytes > max_bytes {
+                    if state.replacing_seq.is_some() || bytes > max_bytes {
                         return false;
                     }
                 }
@@ -147,24 +148,24 @@ impl RangeTable {
         let indexes = records.map(|record| (record.range, record.applied_index));
         for (range, index) in indexes.collect::<Vec<_>>() {
             if let Some(state) = self.ranges.get_mut(&range) {
-                let flushed = state.flushed.max(index);
-                state.flushed = flushed;
-                state.cached.retain(|index, _| index > flushed);
+                let flushed = state.flushed_index.max(index);
+                state.flushed_index = flushed;
+                state.cached_entries.retain(|index, _| index > flushed);
                 state.debug_check();
             }
         }
         self.frozen.retain(|frozen| frozen.memtable > memtable);
-        self.flushes += 1;
+        self.flush_count += 1;
     }
 
-    pub(in crate::ranges) fn flushes(&self) -> u64 {
-        self.flushes
+    pub(in crate::ranges) fn flush_count(&self) -> u64 {
+        self.flush_count
     }
 
     /// Whether all applied entries are in SSTables.
     pub(in crate::ranges) fn is_flushed(&self) -> bool {
         let mut live = self.ranges.values().filter(|state| !state.destroyed);
-        live.all(|state| state.flushed == state.applied.index)
+        live.all(|state| state.flushed_index == state.applied.index)
     }
 
     /// Corrects the key counts of the ranges that have not been replaced since the store was opened, both in each frozen
@@ -198,7 +199,7 @@ fn correct_records(records: &mut [(u64, RangeRecord)], corrections: &Corrections
             && let Some(change) = corrections.get(&record.range)
             && let Ok(mut extra) = ExtraFields::decode(&record.configuration)
         {
-            record.keys += change.keys;
+            record.key_count += change.keys;
             extra.with_deadline += change.with_deadline;
             record.configuration = extra.encode();
         }

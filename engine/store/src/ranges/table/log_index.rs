@@ -14,16 +14,16 @@ const INDEX_INTERVAL_BYTES: usize = 32 << 10;
 pub(super) struct LogIndex {
     /// Pairs of an entry's index and a WAL record boundary, after which that entry and all later ones appear in order.
     points: VecDeque<(u64, u64)>,
-    terms: Terms,
+    terms: TermStarts,
     next_index: u64,
     bytes_since_point: usize,
 }
 
 /// The first known index of each term, in order.
 #[derive(Clone, Default)]
-pub(in crate::ranges) struct Terms(Vec<(u64, u64)>);
+pub(in crate::ranges) struct TermStarts(Vec<(u64, u64)>);
 
-impl Terms {
+impl TermStarts {
     /// The term of the entry at an index, if it is known.
     pub(in crate::ranges) fn at(&self, index: u64) -> Option<u64> {
         let count = self.0.partition_point(|&(first, _)| first <= index);
@@ -77,7 +77,7 @@ impl LogIndex {
     }
 
     /// Returns the WAL position from which to search for an entry, and the terms that distinguish it from truncated ones.
-    pub fn locate(&self, index: u64) -> Option<(u64, Terms)> {
+    pub fn locate(&self, index: u64) -> Option<(u64, TermStarts)> {
         let count = self.points.partition_point(|&(first, _)| first <= index);
         let (_, position) = self.points[count.checked_sub(1)?];
         (index < self.next_index).then(|| (position, self.terms.clone()))

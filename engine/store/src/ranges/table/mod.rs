@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 use super::apply_batch::RangeProgress;
 use super::{
-    AMNESIAC, Counts, EntryMeta, LogOperation, Progress, RangeStatus, StoredRange, no_such_range,
-    out_of_order,
+    AMNESIAC, Counts, EntryMeta, LogOperation, LogProgress, RangeStatus, StoredRange,
+    no_such_range, out_of_order,
 };
 use crate::db::Entry;
 use crate::db::wal::{NOT_LOGGED, WalGuard};
@@ -26,7 +26,7 @@ use crate::{Result, Runtime, Storage};
 use state::RangeState;
 
 pub use flush::RelogOutcome;
-pub(super) use log_index::Terms;
+pub(super) use log_index::TermStarts;
 pub(super) use record::Settings;
 pub(super) use replay::Replay;
 
@@ -39,7 +39,7 @@ pub(super) struct RangeTable {
     /// A snapshot of the ranges for each frozen memtable, oldest first.
     frozen: VecDeque<flush::FrozenRanges>,
     /// The number of flushes and replacements, each of which advances the state in the SSTables.
-    flushes: u64,
+    flush_count: u64,
     /// The WAL must not be truncated below this position, because only a full rewrite can restore the records there.
     min_truncation: u64,
 }
@@ -62,30 +62,32 @@ impl RangeTable {
         ranges.map(|(&range, state)| state.record(range)).collect()
     }
 
-    pub(super) fn stored(&self) -> Vec<StoredRange> {
+    pub(super) fn stored_ranges(&self) -> Vec<StoredRange> {
         let ranges = self.ranges.iter();
-        ranges.map(|(&range, state)| state.stored(range)).collect()
+        ranges
+            .map(|(&range, state)| state.to_stored(range))
+            .collect()
     }
 
     pub(super) fn applied(&self, range: u32) -> Result<(EntryMeta, (u64, Bytes))> {
-        let state = self.live(range)?;
+        let state = self.get_live(range)?;
         Ok((state.applied, state.config.clone()))
     }
 
     pub(super) fn status(&self, range: u32) -> Result<RangeStatus> {
-        let state = self.live(range)?;
+        let state = self.get_live(range)?;
         Ok(RangeStatus {
             applied: state.applied,
             last_change: state.last_change,
             counts: state.counts,
             generation: state.generation,
-            is_replacing: state.replacing.is_some(),
+            is_replacing: state.replacing_seq.is_some(),
         })
     }
 
-    pub(super) fn progress(&self) -> SortedMap<u32, Progress> {
-        let progress = |state: &RangeState| Progress {
-            flushed: state.flushed,
+    pub(super) fn progress(&self) -> SortedMap<u32, LogProgress> {
+        let progress = |state: &RangeState| LogProgress {
+            flushed: state.flushed_index,
             applied: state.applied,
             logged: state.last_cached().unwrap_or(0).max(state.committed.index),
         };
@@ -107,13 +109,16 @@ impl RangeTable {
     /// Returns the timestamp of the newest entry, after replay.
     pub(super) fn last_time_ms(&self) -> u64 {
         let times = self.ranges.values().flat_map(|state| {
-            let cached = state.cached.iter().map(|(_, cached)| cached.entry.time_ms);
+            let cached = state
+                .cached_entries
+                .iter()
+                .map(|(_, cached)| cached.entry.time_ms);
             cached.chain([state.committed.time_ms])
         });
         times.max().unwrap_or(0)
     }
 
-    /// Returns the highest WAL position up to which any range's records are void.
+    /// Returns the highest WAL position up to which replay skips any range's records.
     pub(super) fn void_upto(&self) -> u64 {
         let positions = self.ranges.values().map(|state| state.void_upto);
         positions.max().unwrap_or(0)
@@ -136,7 +141,7 @@ impl RangeTable {
         operations: Vec<LogOperation>,
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
-        if self.live(range)?.incarnation != incarnation {
+        if self.get_live(range)?.incarnation != incarnation {
             let detail = "this node has a different incarnation of the replica";
             return Err(no_such_range(range, detail));
         }
@@ -151,10 +156,10 @@ impl RangeTable {
             }
             match operation {
                 LogOperation::Append(entry) => {
-                    if self.live(range)?.conflicts_with(&entry) {
+                    if self.get_live(range)?.conflicts_with(&entry) {
                         self.log_entries(range, &mut consecutive, wal)?;
                         // Log the truncation explicitly: once a replaced entry's record is removed with its segment, replay
-                        // could not detect that the entries after it are void.
+                        // could not detect that the entries after it were discarded.
                         self.log_truncation(range, entry.index, wal)?;
                     }
                     consecutive.push(entry);
@@ -163,7 +168,7 @@ impl RangeTable {
                     hard_state.version = self.next_version();
                     let payload = hard_state.payload();
                     wal.log_record(&hard_state.record(range, wal.last_time_ms(), &payload));
-                    self.live_mut(range)?.hard_state = hard_state;
+                    self.get_live_mut(range)?.hard_state = hard_state;
                 }
                 LogOperation::Truncate(index) => self.log_truncation(range, index, wal)?,
             }
@@ -178,7 +183,7 @@ impl RangeTable {
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
         wal.log_record(&record::truncate(range, index, wal.last_time_ms()));
-        self.live_mut(range)?.truncate(index);
+        self.get_live_mut(range)?.truncate(index);
         self.min_truncation = u64::MAX;
         Ok(())
     }
@@ -190,7 +195,7 @@ impl RangeTable {
         entries: &mut Vec<Arc<Entry>>,
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
-        let state = self.live_mut(range)?;
+        let state = self.get_live_mut(range)?;
         let (segment_start, mut start) = (wal.current_segment().start, wal.end().position);
         let positions = wal.log_entries(range, entries);
         for (entry, position) in entries.drain(..).zip(positions) {
@@ -204,8 +209,8 @@ impl RangeTable {
     }
 
     /// Returns the WAL position from which to search for a range's entry, and the range's terms.
-    pub(super) fn locate(&self, range: u32, index: u64) -> Option<(u64, Terms)> {
-        self.live(range).ok()?.log_index.locate(index)
+    pub(super) fn locate(&self, range: u32, index: u64) -> Option<(u64, TermStarts)> {
+        self.get_live(range).ok()?.log_index.locate(index)
     }
 
     /// Caches an entry that is logged but not applied.
@@ -215,23 +220,23 @@ impl RangeTable {
         entry: Arc<Entry>,
         position: u64,
     ) -> Result<()> {
-        self.live_mut(range)?.cache_entry(entry, position);
+        self.get_live_mut(range)?.cache_entry(entry, position);
         Ok(())
     }
 
     /// Whether a range has entries that a flush may have to log again.
     pub(super) fn has_cached_entries(&self, range: u32) -> Result<bool> {
-        Ok(!self.live(range)?.cached.is_empty())
+        Ok(!self.get_live(range)?.cached_entries.is_empty())
     }
 
     /// Checks that `index` is a range's next entry to apply. Returns whether the range has cached entries.
     #[inline]
     pub(super) fn check_next(&self, range: u32, index: u64) -> Result<bool> {
-        let state = self.live(range)?;
+        let state = self.get_live(range)?;
         if index != state.applied.index + 1 {
             return Err(out_of_order(range));
         }
-        Ok(!state.cached.is_empty())
+        Ok(!state.cached_entries.is_empty())
     }
 
     /// Records a range's progress after an apply batch. If the range has cached entries, `frozen_upto` is the WAL position
@@ -262,7 +267,7 @@ impl RangeTable {
     }
 
     #[inline]
-    fn live(&self, range: u32) -> Result<&RangeState> {
+    fn get_live(&self, range: u32) -> Result<&RangeState> {
         let detail = match self.ranges.get_dense(range) {
             Some(state) if !state.destroyed => return Ok(state),
             Some(_) => "the replica was removed from this node",
@@ -272,8 +277,8 @@ impl RangeTable {
     }
 
     #[inline]
-    fn live_mut(&mut self, range: u32) -> Result<&mut RangeState> {
-        self.live(range)?;
+    fn get_live_mut(&mut self, range: u32) -> Result<&mut RangeState> {
+        self.get_live(range)?;
         let state = self.ranges.get_dense_mut(range);
         state.ok_or_else(|| no_such_range(range, "no replica on this node"))
     }

@@ -23,7 +23,7 @@ impl Replacement {
             applied: self.applied,
             last_change: self.applied,
             counts: self.counts,
-            flushed: self.applied.index,
+            flushed_index: self.applied.index,
             ..RangeState::default()
         }
     }
@@ -56,12 +56,12 @@ impl RangeTable {
 
     /// Whether any key of the range may have been written.
     pub(in crate::ranges) fn may_have_keys(&self, range: u32) -> Result<bool> {
-        Ok(self.live(range)?.may_have_keys())
+        Ok(self.get_live(range)?.may_have_keys())
     }
 
     /// The sequence number of the last range delete over all keys of a range.
     pub(in crate::ranges) fn deleted_at(&self, range: u32) -> Result<u64> {
-        Ok(self.live(range)?.deleted_at)
+        Ok(self.get_live(range)?.deleted_at)
     }
 
     /// Whether a replacement adds or removes keys.
@@ -84,7 +84,7 @@ impl RangeTable {
     fn set_replacing(&mut self, ranges: &[u32], seq: Option<u64>) {
         for range in ranges {
             if let Some(state) = self.ranges.get_mut(range) {
-                state.replacing = seq;
+                state.replacing_seq = seq;
             }
         }
     }
@@ -92,7 +92,7 @@ impl RangeTable {
     /// The lowest sequence number at which a range is being replaced.
     pub(in crate::ranges) fn oldest_replacement(&self) -> Option<u64> {
         let states = self.ranges.values();
-        states.filter_map(|state| state.replacing).min()
+        states.filter_map(|state| state.replacing_seq).min()
     }
 
     /// Replaces the states once the manifest is committed, keeping entries that were logged after the reservation. Returns
@@ -107,20 +107,20 @@ impl RangeTable {
             let (range, mut state) = (replacement.range, replacement.to_state(reservation));
             let before = self.ranges.remove(&range).unwrap_or_default();
             state.generation = before.generation + 1;
-            // The hash table still has records of the old state.
-            state.replacing = before.replacing;
+            // The replacement is not finished, because the hash table still has records of the old state.
+            state.replacing_seq = before.replacing_seq;
             state.deleted_at = state.deleted_at.max(before.deleted_at);
             if before.hard_state.version > state.hard_state.version {
                 state.hard_state = before.hard_state;
             }
-            state.cached = before.cached;
-            let (voided, flushed) = (reservation.position, state.flushed);
+            state.cached_entries = before.cached_entries;
+            let (voided, flushed) = (reservation.position, state.flushed_index);
             let is_new = |index, cached: &CachedEntry| cached.position > voided && index > flushed;
-            state.cached.retain(is_new);
+            state.cached_entries.retain(is_new);
             change = change.plus(state.counts.minus(before.counts));
             self.ranges.insert(range, state);
         }
-        self.flushes += 1;
+        self.flush_count += 1;
         change
     }
 

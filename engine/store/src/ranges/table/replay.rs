@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::RangeTable;
 use super::state::RangeState;
-use crate::db::wal::{Pending, split_atomic_record};
+use crate::db::wal::{PendingEntry, split_atomic_record};
 use crate::db::{Content, Entry};
 use crate::log::{LogKind, ReplayedRecord};
 use crate::ranges::{AMNESIAC, EntryMeta, Machine, StoredHardState};
@@ -58,17 +58,17 @@ impl Replay {
     }
 
     /// Queues the committed entries, and returns the range table, which caches the others.
-    pub fn finish<T>(self, queue: &mut VecDeque<Pending<T>>) -> Result<RangeTable> {
+    pub fn finish<T>(self, queue: &mut VecDeque<PendingEntry<T>>) -> Result<RangeTable> {
         self.table.check()?;
         let mut entries = self.committed.into_iter().peekable();
         while let Some(committed) = entries.next() {
             let (start, position) = (committed.start, committed.position);
-            queue.push_back(Pending {
+            queue.push_back(PendingEntry {
                 // The entries of an atomic batch share a record.
-                continues: entries.peek().is_some_and(|next| next.position == position),
+                atomic_with_next: entries.peek().is_some_and(|next| next.position == position),
                 start,
                 position,
-                ..Pending::new(committed.range, committed.entry, None)
+                ..PendingEntry::new(committed.range, committed.entry, None)
             });
         }
         Ok(self.table)
@@ -122,11 +122,11 @@ impl Replay {
             state.is_sole_voter &= machine.is_sole_voter(range, node, incarnation, configuration);
         }
         // A flush logs unapplied entries again, so an entry may appear twice, or only after its successors.
-        if (state.flushed + 1..=state.committed.index).contains(&entry.index) {
+        if (state.flushed_index + 1..=state.committed.index).contains(&entry.index) {
             return;
         }
         let has_gap = entry.index > state.committed.index + 1;
-        if !state.is_sole_voter || !state.cached.is_empty() || has_gap {
+        if !state.is_sole_voter || !state.cached_entries.is_empty() || has_gap {
             let entry = Arc::new(entry);
             state.cache_entry(Arc::clone(&entry), record.position);
             // The start position of the WAL's first record is unknown.
@@ -165,7 +165,7 @@ impl RangeTable {
     fn check(&self) -> Result<()> {
         for (range, state) in &self.ranges {
             let (mut index, mut term) = (state.committed.index, state.committed.term);
-            for (_, cached) in state.cached.iter() {
+            for (_, cached) in state.cached_entries.iter() {
                 let entry = &cached.entry;
                 if entry.index != index + 1 || entry.term < term {
                     let detail = format!(

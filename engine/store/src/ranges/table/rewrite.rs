@@ -6,16 +6,16 @@ use std::sync::Arc;
 use super::RangeTable;
 use super::record::truncate;
 use super::state::RangeState;
-use crate::db::wal::{NOT_LOGGED, Pending, WalGuard};
+use crate::db::wal::{NOT_LOGGED, PendingEntry, WalGuard};
 use crate::log::SegmentWriter;
 use crate::sorted::SortedSet;
 use crate::{Result, Runtime, Storage, Writer};
 
 impl RangeTable {
     /// Caches the entries in the apply queue, so that a rewritten WAL contains them.
-    pub(in crate::ranges) fn cache_pending<T>(&mut self, pending: &VecDeque<Pending<T>>) {
-        for Pending { range, entry, .. } in pending {
-            if let Ok(state) = self.live_mut(*range) {
+    pub(in crate::ranges) fn cache_pending<T>(&mut self, pending: &VecDeque<PendingEntry<T>>) {
+        for PendingEntry { range, entry, .. } in pending {
+            if let Ok(state) = self.get_live_mut(*range) {
                 state.cache_entry(Arc::new(entry.clone()), NOT_LOGGED);
             }
         }
@@ -32,7 +32,7 @@ impl RangeTable {
                 let payload = state.hard_state.payload();
                 log.append(&state.hard_state.record(range, time_ms, &payload))?;
             }
-            for (_, cached) in state.cached.iter_mut() {
+            for (_, cached) in state.cached_entries.iter_mut() {
                 cached.position = log.append(&cached.entry.record(range))?;
             }
         }
@@ -47,7 +47,7 @@ impl RangeTable {
         time_ms: u64,
     ) -> Result<()> {
         for range in ranges {
-            if let Ok(state) = self.live_mut(range) {
+            if let Ok(state) = self.get_live_mut(range) {
                 catch_up(log, range, state, time_ms)?;
             }
         }
@@ -62,7 +62,10 @@ impl RangeTable {
         wal: &WalGuard<'_, S, R, T>,
     ) -> bool {
         wal.durable().position >= self.min_truncation.max(self.void_upto())
-            && self.ranges.values().all(|state| state.replacing.is_none())
+            && self
+                .ranges
+                .values()
+                .all(|state| state.replacing_seq.is_none())
     }
 
     /// Logs all hard state again, and the cached entries that truncating the WAL has removed.
@@ -77,7 +80,7 @@ impl RangeTable {
                 let payload = state.hard_state.payload();
                 wal.log_record(&state.hard_state.record(range, time_ms, &payload));
             }
-            let entries = state.cached.iter_mut();
+            let entries = state.cached_entries.iter_mut();
             for (index, cached) in entries.filter(|(_, cached)| cached.position > durable_end) {
                 state.log_index.truncate(index);
                 cached.position = wal.log_record(&cached.entry.record(range));
@@ -94,13 +97,17 @@ fn catch_up<W: Writer>(
 ) -> Result<()> {
     let payload = state.hard_state.payload();
     log.append(&state.hard_state.record(range, time_ms, &payload))?;
-    let unlogged = (state.cached.iter()).find(|(_, cached)| cached.position == NOT_LOGGED);
+    let unlogged = (state.cached_entries.iter()).find(|(_, cached)| cached.position == NOT_LOGGED);
     let from = match unlogged {
         Some((index, _)) => index,
         None => state.last_cached().unwrap_or(state.applied.index) + 1,
     };
     log.append(&truncate(range, from, time_ms))?;
-    for (_, cached) in state.cached.iter_mut().filter(|(index, _)| *index >= from) {
+    for (_, cached) in state
+        .cached_entries
+        .iter_mut()
+        .filter(|(index, _)| *index >= from)
+    {
         cached.position = log.append(&cached.entry.record(range))?;
     }
     Ok(())

@@ -21,9 +21,9 @@ pub(super) struct RangeState {
     /// The number of times that the range was replaced since the store was opened.
     pub generation: u64,
     pub hard_state: StoredHardState,
-    /// The sequence number of a replacement in progress. Until it ends, the range's entries must not be logged again,
-    /// because the copies would follow the records that become void.
-    pub replacing: Option<u64>,
+    /// The sequence number of a replacement in progress. Until it ends, the range's entries must not be re-logged: the
+    /// copies would land after the position up to which replay skips them.
+    pub replacing_seq: Option<u64>,
     /// The span in which the hash table may have stale records, after the range was destroyed.
     pub stale_span: Option<Span>,
     /// The sequence number of the last range delete over all the range's keys since the store was opened.
@@ -41,10 +41,10 @@ pub(super) struct RangeState {
     pub last_change: EntryMeta,
     pub counts: Counts,
     /// The last index flushed to SSTables.
-    pub flushed: u64,
+    pub flushed_index: u64,
     /// The logged entries that a flush may have to log again, by index: those that are not applied, and those that were
     /// applied after the freeze of a memtable that is not yet flushed.
-    pub cached: Queue<CachedEntry>,
+    pub cached_entries: Queue<CachedEntry>,
     pub log_index: LogIndex,
 }
 
@@ -61,19 +61,22 @@ impl RangeState {
         if self.conflicts_with(&entry) {
             self.truncate(entry.index);
         }
-        if entry.index > self.flushed {
-            self.cached
+        if entry.index > self.flushed_index {
+            self.cached_entries
                 .insert(entry.index, CachedEntry { position, entry });
         }
     }
 
     pub fn last_cached(&self) -> Option<u64> {
-        self.cached.iter().next_back().map(|(index, _)| index)
+        self.cached_entries
+            .iter()
+            .next_back()
+            .map(|(index, _)| index)
     }
 
     /// Discards the entries at or after index `from`.
     pub fn truncate(&mut self, from: u64) {
-        self.cached.retain(|index, _| index < from);
+        self.cached_entries.retain(|index, _| index < from);
         self.log_index.truncate(from);
     }
 
@@ -81,15 +84,15 @@ impl RangeState {
     /// removed before the entry's memtable is flushed.
     pub fn release_entry(&mut self, index: u64, frozen_upto: u64) {
         let is_releasable = |cached: &CachedEntry| cached.position > frozen_upto;
-        if self.cached.get(index).is_some_and(is_releasable) {
-            self.cached.remove(index);
+        if self.cached_entries.get(index).is_some_and(is_releasable) {
+            self.cached_entries.remove(index);
         }
     }
 
     /// Checks invariants in constant time, so that it can run after every entry.
     pub fn debug_check(&self) {
         debug_assert!(
-            self.flushed <= self.applied.index,
+            self.flushed_index <= self.applied.index,
             "only applied entries are flushed"
         );
         debug_assert!(self.last_change.index <= self.applied.index);
@@ -97,7 +100,7 @@ impl RangeState {
 
     /// Whether the cache has an entry with the same index as `entry` but a different term.
     pub fn conflicts_with(&self, entry: &Entry) -> bool {
-        let existing = self.cached.get(entry.index);
+        let existing = self.cached_entries.get(entry.index);
         existing.is_some_and(|cached| cached.entry.term != entry.term)
     }
 
@@ -125,7 +128,7 @@ impl RangeState {
             applied_time_ms: self.applied.time_ms,
             log_start_index: self.applied.index + 1,
             incarnation: self.incarnation,
-            keys: self.counts.keys,
+            key_count: self.counts.keys,
             flags: self.hard_state.flags | if self.destroyed { DESTROYED } else { 0 },
         }
     }
@@ -148,16 +151,17 @@ impl RangeState {
             committed: applied,
             last_change: applied,
             counts: Counts {
-                keys: record.keys,
+                keys: record.key_count,
                 with_deadline: extra.with_deadline,
             },
-            flushed: record.applied_index,
+            flushed_index: record.applied_index,
             ..Self::default()
         })
     }
 
-    pub fn stored(&self, range: u32) -> StoredRange {
-        let unapplied = (self.cached.iter()).filter(|(index, _)| *index > self.applied.index);
+    pub fn to_stored(&self, range: u32) -> StoredRange {
+        let unapplied =
+            (self.cached_entries.iter()).filter(|(index, _)| *index > self.applied.index);
         let entries = unapplied.map(|(_, cached)| Arc::clone(&cached.entry));
         StoredRange {
             range,

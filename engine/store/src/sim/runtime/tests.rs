@@ -25,7 +25,7 @@ fn schedule_of(seed: u64) -> (Vec<u32>, u64) {
         });
     }
     runtime.run_until_idle();
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
     let order = events.lock().clone();
     (order, runtime.fingerprint())
 }
@@ -42,7 +42,7 @@ fn the_same_seed_gives_the_same_schedule_and_another_seed_another() {
 fn pausing_a_process_suspends_only_its_tasks() {
     let runtime = TestRuntime::new(3);
     let events = Events::default();
-    let processes = [runtime.process(), runtime.process()];
+    let processes = [runtime.new_process(), runtime.new_process()];
     for (id, process) in (0..).zip(&processes) {
         let time = Duration::from_millis(10);
         log_after(process, Work::Upkeep, time, &events, id);
@@ -104,7 +104,7 @@ fn run_until_idle_does_not_advance_time() {
     });
     runtime.run_until_idle();
     assert_eq!(runtime.monotonic(), Duration::ZERO);
-    assert_eq!(runtime.tasks(), 1);
+    assert_eq!(runtime.task_count(), 1);
 }
 
 #[test]
@@ -130,11 +130,11 @@ fn exceeding_the_time_limit_panics() {
 #[test]
 fn wall_clock_follows_virtual_time_and_skews_per_process() {
     let runtime = TestRuntime::new(1);
-    let other = runtime.process();
+    let other = runtime.new_process();
     let start = runtime.wall_ms();
     runtime.advance(Duration::from_secs(2));
     assert_eq!(runtime.wall_ms(), start + 2000);
-    runtime.skew_wall(-500);
+    runtime.step_wall_clock(-500);
     assert_eq!(runtime.wall_ms(), start + 1500);
     assert_eq!(other.wall_ms(), start + 2000);
     assert_eq!(runtime.monotonic(), Duration::from_secs(2));
@@ -144,7 +144,7 @@ fn wall_clock_follows_virtual_time_and_skews_per_process() {
 fn killing_a_process_drops_its_tasks_and_no_others() {
     let runtime = TestRuntime::new(1);
     let token = Arc::new(());
-    let victim = runtime.process();
+    let victim = runtime.new_process();
     for handle in [&runtime, &victim] {
         let (inner, token) = (handle.clone(), token.clone());
         handle.spawn(Work::Compaction, async move {
@@ -157,7 +157,7 @@ fn killing_a_process_drops_its_tasks_and_no_others() {
     victim.kill();
     assert_eq!(Arc::strong_count(&token), 2);
     runtime.kill_all();
-    assert_eq!((runtime.tasks(), Arc::strong_count(&token)), (0, 1));
+    assert_eq!((runtime.task_count(), Arc::strong_count(&token)), (0, 1));
 }
 
 #[test]
@@ -173,5 +173,5 @@ fn a_task_can_kill_its_own_process() {
     });
     runtime.run_until_idle();
     assert_eq!(*events.lock(), [1]);
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
 }

@@ -66,7 +66,7 @@ impl CrashMode {
 
 impl Disk {
     /// Returns the state of the disk that the next process sees after a crash.
-    pub(super) fn survivor(&self, mode: CrashMode) -> Self {
+    pub(super) fn after_crash(&self, mode: CrashMode) -> Self {
         let mut rng = mode.rng();
         if mode.loses_power() {
             self.after_power_loss(&mut rng)
@@ -79,8 +79,8 @@ impl Disk {
         let mut disk = self.clone();
         if let Some(rng) = rng {
             for (object, id) in &self.removed {
-                if !disk.live.contains_key(object) && rng.coin_flip() {
-                    disk.live.insert(object.clone(), *id);
+                if !disk.live_names.contains_key(object) && rng.coin_flip() {
+                    disk.live_names.insert(object.clone(), *id);
                     disk.removed.remove(&(object.clone(), *id));
                 }
             }
@@ -95,20 +95,20 @@ impl Disk {
     fn after_power_loss(&self, rng: &mut Option<Random>) -> Self {
         let mut disk = Self {
             meta: self.meta.clone(),
-            host_epoch: self.host_epoch + 1,
+            boot_id: self.boot_id + 1,
             capacity_bytes: self.capacity_bytes,
-            full: self.full,
+            is_full: self.is_full,
             keeps_reserve: self.keeps_reserve,
             allocation_bytes: self.allocation_bytes,
             last_id: self.last_id,
             ..Self::default()
         };
-        disk.live = match rng {
-            None => self.durable.clone(),
+        disk.live_names = match rng {
+            None => self.durable_names.clone(),
             Some(rng) => self.sample_surviving_names(rng),
         };
-        disk.durable = disk.live.clone();
-        let surviving_ids: SortedSet<FileId> = disk.live.values().copied().collect();
+        disk.durable_names = disk.live_names.clone();
+        let surviving_ids: SortedSet<FileId> = disk.live_names.values().copied().collect();
         for id in surviving_ids {
             let file = File::fully_synced(self.files[&id].after_power_loss(rng));
             disk.files.insert(id, file);
@@ -117,10 +117,14 @@ impl Disk {
     }
 
     fn sample_surviving_names(&self, rng: &mut Random) -> SortedMap<Object, FileId> {
-        let names: SortedSet<&Object> = self.live.keys().chain(self.durable.keys()).collect();
+        let names: SortedSet<&Object> = self
+            .live_names
+            .keys()
+            .chain(self.durable_names.keys())
+            .collect();
         let mut surviving = SortedMap::new();
         for name in names {
-            let (live, durable) = (self.live.get(name), self.durable.get(name));
+            let (live, durable) = (self.live_names.get(name), self.durable_names.get(name));
             let survivor = if live == durable || rng.coin_flip() {
                 live
             } else {
@@ -136,21 +140,21 @@ impl Disk {
 
 impl File {
     fn after_kill(&self, rng: &mut Option<Random>) -> Self {
-        let mut live = self.live.clone();
+        let mut written = self.written.clone();
         let broken = self.write_error.is_some();
         if let Some(rng) = rng.as_mut().filter(|_| !broken && !self.buffer.is_empty()) {
             let surviving_len = rng.index(self.buffer.len() + 1);
-            live.extend_from_slice(&self.buffer[..surviving_len]);
+            written.extend_from_slice(&self.buffer[..surviving_len]);
         }
-        let len = live.len();
+        let len = written.len();
         let ends = self.append_ends.iter().map(|&end| end.min(len));
-        let mut append_ends: Vec<usize> = ends.filter(|&end| end > self.synced).collect();
+        let mut append_ends: Vec<usize> = ends.filter(|&end| end > self.synced_len).collect();
         append_ends.dedup();
         Self {
-            live,
+            written,
             truncated_tail: self.truncated_tail.clone(),
             append_ends,
-            synced: self.synced,
+            synced_len: self.synced_len,
             sync_error: self.sync_error.clone(),
             name_is_durable: self.name_is_durable,
             writer: self.writer,
@@ -160,14 +164,14 @@ impl File {
 
     fn after_power_loss(&self, rng: &mut Option<Random>) -> Vec<u8> {
         let Some(rng) = rng else {
-            return self.durable();
+            return self.durable_bytes();
         };
         if self.truncated_tail.is_some() && rng.coin_flip() {
-            return self.durable();
+            return self.durable_bytes();
         }
-        let appended = [self.live.as_slice(), self.buffer.as_slice()].concat();
-        let mut torn = TornFile::new(&appended, self.synced);
-        let mut start = self.synced;
+        let appended = [self.written.as_slice(), self.buffer.as_slice()].concat();
+        let mut torn = TornFile::new(&appended, self.synced_len);
+        let mut start = self.synced_len;
         for &end in &self.append_ends {
             if start < end && end <= appended.len() {
                 torn.tear_append(start, end, rng);

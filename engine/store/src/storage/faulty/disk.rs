@@ -15,16 +15,16 @@ pub(super) type FileId = u64;
 #[derive(Clone, Default)]
 pub(super) struct File {
     /// The written bytes, which are visible to readers.
-    pub(super) live: Vec<u8>,
-    /// Bytes appended after `live` but not yet written.
+    pub(super) written: Vec<u8>,
+    /// Bytes appended after `written`, which readers cannot see yet.
     pub(super) buffer: Vec<u8>,
-    /// The length of the synced prefix of `live`.
-    pub(super) synced: usize,
+    /// The length of the synced prefix of `written`.
+    pub(super) synced_len: usize,
     /// Synced bytes that a truncation removed, kept until the truncation is durable.
     pub(super) truncated_tail: Option<Vec<u8>>,
     /// The end offset of each unsynced append.
     pub(super) append_ends: Vec<usize>,
-    /// The offsets up to which pending `settle` calls have requested a write, and a sync.
+    /// The offsets up to which a write, and a sync, have been requested.
     pub(super) write_target: usize,
     pub(super) sync_target: usize,
     /// The ID of the only writer that may append.
@@ -34,7 +34,7 @@ pub(super) struct File {
     pub(super) sync_error: Option<Error>,
     /// Whether the file's name is durable.
     pub(super) name_is_durable: bool,
-    /// The number of writers, readers and `settle` calls that have the file open.
+    /// The number of writers, readers and pending writes or syncs that have the file open.
     pub(super) handles: u32,
     /// The space that the file occupies until it is closed, if that exceeds its length.
     pub(super) allocated: u64,
@@ -43,14 +43,14 @@ pub(super) struct File {
 #[derive(Clone)]
 pub(super) struct Disk {
     pub(super) files: SortedMap<FileId, File>,
-    pub(super) live: SortedMap<Object, FileId>,
-    pub(super) durable: SortedMap<Object, FileId>,
+    pub(super) live_names: SortedMap<Object, FileId>,
+    pub(super) durable_names: SortedMap<Object, FileId>,
     /// Names removed since the last commit.
     pub(super) removed: SortedSet<(Object, FileId)>,
     pub(super) meta: Option<Bytes>,
-    pub(super) host_epoch: u128,
+    pub(super) boot_id: u128,
     pub(super) capacity_bytes: Option<u64>,
-    pub(super) full: bool,
+    pub(super) is_full: bool,
     /// The result of `Storage::keeps_reserve`.
     pub(super) keeps_reserve: bool,
     /// The result of `Storage::allocation_bytes`.
@@ -63,13 +63,13 @@ impl Default for Disk {
     fn default() -> Self {
         Self {
             files: SortedMap::new(),
-            live: SortedMap::new(),
-            durable: SortedMap::new(),
+            live_names: SortedMap::new(),
+            durable_names: SortedMap::new(),
             removed: SortedSet::new(),
             meta: None,
-            host_epoch: 1,
+            boot_id: 1,
             capacity_bytes: None,
-            full: false,
+            is_full: false,
             keeps_reserve: false,
             allocation_bytes: 0,
             syncs: 0,
@@ -80,23 +80,23 @@ impl Default for Disk {
 
 impl File {
     /// Creates a file whose contents and name are durable.
-    pub(super) fn fully_synced(live: Vec<u8>) -> Self {
+    pub(super) fn fully_synced(written: Vec<u8>) -> Self {
         Self {
-            synced: live.len(),
-            live,
+            synced_len: written.len(),
+            written,
             name_is_durable: true,
             ..Self::default()
         }
     }
 
     pub(super) fn appended_len(&self) -> usize {
-        self.live.len() + self.buffer.len()
+        self.written.len() + self.buffer.len()
     }
 
     /// Returns the bytes that are guaranteed to survive a power failure.
-    pub(super) fn durable(&self) -> Vec<u8> {
+    pub(super) fn durable_bytes(&self) -> Vec<u8> {
         let tail = self.truncated_tail.as_deref().unwrap_or_default();
-        [&self.live[..self.synced], tail].concat()
+        [&self.written[..self.synced_len], tail].concat()
     }
 
     /// Returns an error if `writer` has been superseded.
@@ -114,13 +114,13 @@ impl File {
     /// Truncates the file to `cut_at` bytes and assigns it to a new writer.
     fn truncate(&mut self, cut_at: usize, writer: u64) {
         self.buffer.clear();
-        if cut_at < self.synced {
-            let mut tail = self.live[cut_at..self.synced].to_vec();
+        if cut_at < self.synced_len {
+            let mut tail = self.written[cut_at..self.synced_len].to_vec();
             tail.extend(self.truncated_tail.take().unwrap_or_default());
             self.truncated_tail = Some(tail);
-            self.synced = cut_at;
+            self.synced_len = cut_at;
         }
-        self.live.truncate(cut_at);
+        self.written.truncate(cut_at);
         self.append_ends.retain(|&end| end <= cut_at);
         self.writer = writer;
         self.write_error = None;
@@ -136,29 +136,29 @@ impl File {
     }
 
     pub(super) fn tamper(&mut self, change: impl FnOnce(&mut Vec<u8>)) {
-        let all_synced = self.synced == self.live.len();
-        change(&mut self.live);
-        let len = self.live.len();
-        self.synced = if all_synced {
+        let all_synced = self.synced_len == self.written.len();
+        change(&mut self.written);
+        let len = self.written.len();
+        self.synced_len = if all_synced {
             len
         } else {
-            self.synced.min(len)
+            self.synced_len.min(len)
         };
         self.append_ends.retain(|&end| end <= len);
     }
 
     fn used_bytes(&self) -> u64 {
-        self.allocated.max(self.live.len() as u64)
+        self.allocated.max(self.written.len() as u64)
     }
 
     /// Returns the number of bytes that were requested to be written but are still buffered.
     fn unwritten(&self) -> usize {
-        self.write_target.saturating_sub(self.live.len())
+        self.write_target.saturating_sub(self.written.len())
     }
 
     fn write(&mut self, bytes: usize) {
         if bytes > 0 {
-            self.live.extend(self.buffer.drain(..bytes));
+            self.written.extend(self.buffer.drain(..bytes));
             // The truncation becomes durable before any later append does.
             self.truncated_tail = None;
         }
@@ -167,38 +167,42 @@ impl File {
 
 impl Disk {
     pub(super) fn file_named(&self, object: &Object) -> Option<&File> {
-        self.files.get(self.live.get(object)?)
+        self.files.get(self.live_names.get(object)?)
     }
 
     pub(super) fn file_named_mut(&mut self, object: &Object) -> Option<&mut File> {
-        self.files.get_mut(self.live.get(object)?)
+        self.files.get_mut(self.live_names.get(object)?)
     }
 
     pub(super) fn objects(&self) -> Vec<(Object, u64)> {
-        let len = |id| self.files[id].live.len() as u64;
-        let live = self.live.iter();
+        let len = |id| self.files[id].written.len() as u64;
+        let live = self.live_names.iter();
         live.map(|(object, id)| (object.clone(), len(id))).collect()
     }
 
     pub(super) fn durable_objects(&self) -> Vec<(Object, u64)> {
-        let len = |id| self.files[id].durable().len() as u64;
-        let names = self.durable.iter();
+        let len = |id| self.files[id].durable_bytes().len() as u64;
+        let names = self.durable_names.iter();
         names.map(|(name, id)| (name.clone(), len(id))).collect()
     }
 
     pub(super) fn durable_bytes_of(&self, object: &Object) -> Option<Vec<u8>> {
-        Some(self.files.get(self.durable.get(object)?)?.durable())
+        Some(
+            self.files
+                .get(self.durable_names.get(object)?)?
+                .durable_bytes(),
+        )
     }
 
     fn used_bytes(&self) -> u64 {
-        let ids = self.live.values();
+        let ids = self.live_names.values();
         let files: u64 = ids.map(|id| self.files[id].used_bytes()).sum();
         files + self.meta.as_ref().map_or(0, |meta| meta.len() as u64)
     }
 
     /// Returns the free space in bytes, or `None` if the capacity is unlimited.
     pub(super) fn free_space(&self) -> Option<u64> {
-        if self.full {
+        if self.is_full {
             return Some(0);
         }
         let capacity_bytes = self.capacity_bytes?;
@@ -216,11 +220,11 @@ impl Disk {
         let before = self.meta.as_ref().map_or(0, Bytes::len);
         let growth = meta.len().saturating_sub(before) as u64;
         // A full disk has no space for the new copy of the blob, even if it is no larger than the old one.
-        self.check_free_space(growth.max(u64::from(self.full)), "writing the manifest")?;
+        self.check_free_space(growth.max(u64::from(self.is_full)), "writing the manifest")?;
         self.meta = Some(meta);
         for (object, id) in std::mem::take(&mut self.removed) {
-            if self.durable.get(&object) == Some(&id) {
-                self.durable.remove(&object);
+            if self.durable_names.get(&object) == Some(&id) {
+                self.durable_names.remove(&object);
             }
         }
         self.collect_garbage();
@@ -229,7 +233,7 @@ impl Disk {
 
     pub(super) fn create(&mut self, object: Object) -> Result<(FileId, u64)> {
         object.check_name()?;
-        self.check_free_space(u64::from(self.full), "creating an object")?;
+        self.check_free_space(u64::from(self.is_full), "creating an object")?;
         let id = self.next_id();
         let writer = self.next_id();
         let file = File {
@@ -238,7 +242,7 @@ impl Disk {
             ..File::default()
         };
         self.files.insert(id, file);
-        self.live.insert(object, id);
+        self.live_names.insert(object, id);
         self.collect_garbage();
         Ok((id, writer))
     }
@@ -264,8 +268,8 @@ impl Disk {
     }
 
     fn find(&self, object: &Object, operation: &'static str) -> Result<(FileId, u64)> {
-        match self.live.get(object) {
-            Some(id) => Ok((*id, self.files[id].live.len() as u64)),
+        match self.live_names.get(object) {
+            Some(id) => Ok((*id, self.files[id].written.len() as u64)),
             None => Err(missing_error(operation, object)),
         }
     }
@@ -273,10 +277,10 @@ impl Disk {
     pub(super) fn replace(&mut self, from: &Object, to: Object) -> Result<()> {
         to.check_name()?;
         let (id, _) = self.find(from, "renaming an object")?;
-        self.live.remove(from);
-        self.durable.remove(from);
-        self.live.insert(to.clone(), id);
-        self.durable.insert(to, id);
+        self.live_names.remove(from);
+        self.durable_names.remove(from);
+        self.live_names.insert(to.clone(), id);
+        self.durable_names.insert(to, id);
         self.file(id).name_is_durable = true;
         self.collect_garbage();
         Ok(())
@@ -284,7 +288,7 @@ impl Disk {
 
     pub(super) fn remove(&mut self, objects: &[Object]) {
         for object in objects {
-            if let Some(id) = self.live.remove(object) {
+            if let Some(id) = self.live_names.remove(object) {
                 self.removed.insert((object.clone(), id));
             }
         }
@@ -301,7 +305,7 @@ impl Disk {
                 let detail = format!("expected {len} bytes, found {actual_len}");
                 return Err(Error::new(ErrorKind::Invalid, OPERATION, detail).on(object.clone()));
             }
-            let bytes = self.files[&id].live[..*len as usize].to_vec();
+            let bytes = self.files[&id].written[..*len as usize].to_vec();
             Ok((object.clone(), bytes))
         };
         objects.iter().map(copy).collect()
@@ -314,7 +318,7 @@ impl Disk {
         meta: Option<Bytes>,
     ) -> Result<()> {
         const OPERATION: &str = "creating a checkpoint";
-        if self.meta.is_some() || !self.live.is_empty() {
+        if self.meta.is_some() || !self.live_names.is_empty() {
             let detail = "destination is not empty";
             return Err(Error::new(ErrorKind::Invalid, OPERATION, detail));
         }
@@ -324,8 +328,8 @@ impl Disk {
         for (object, live) in copies {
             let id = self.next_id();
             self.files.insert(id, File::fully_synced(live));
-            self.live.insert(object.clone(), id);
-            self.durable.insert(object, id);
+            self.live_names.insert(object.clone(), id);
+            self.durable_names.insert(object, id);
         }
         self.meta = meta;
         Ok(())
@@ -342,7 +346,7 @@ impl Disk {
         if let Some(error) = &file.write_error {
             return Err(error.clone());
         }
-        let end = (file.live.len() + bytes) as u64;
+        let end = (file.written.len() + bytes) as u64;
         let allocated = match allocation_bytes {
             0 => 0,
             min => end.next_power_of_two().max(min),
@@ -350,7 +354,7 @@ impl Disk {
         let needed = allocated.max(end).saturating_sub(file.used_bytes());
         if let Some(free) = free.filter(|&free| free < needed) {
             file.write(if allocated == 0 { free as usize } else { 0 });
-            let error = full_error("writing", free).at(file.live.len() as u64);
+            let error = full_error("writing", free).at(file.written.len() as u64);
             file.write_error = Some(error.clone());
             return Err(error);
         }
@@ -368,8 +372,8 @@ impl Disk {
         }
     }
 
-    /// Performs half of a `settle` call, to simulate a crash during it.
-    pub(super) fn settle_half(&mut self, id: FileId, to: Durability) {
+    /// Performs half of a write or sync, to simulate a crash during it.
+    pub(super) fn persist_half(&mut self, id: FileId, to: Durability) {
         if to == Durability::Written {
             let file = self.file(id);
             if file.write_error.is_none() {
@@ -380,10 +384,10 @@ impl Disk {
         // A failed write has still written as many bytes as fit.
         let _ = self.write(id);
         let file = self.file(id);
-        let unsynced = file.sync_target.min(file.live.len());
-        let half = unsynced.saturating_sub(file.synced) / 2;
+        let unsynced = file.sync_target.min(file.written.len());
+        let half = unsynced.saturating_sub(file.synced_len) / 2;
         if half > 0 && file.sync_error.is_none() {
-            file.synced += half;
+            file.synced_len += half;
             file.truncated_tail = None;
         }
     }
@@ -391,17 +395,17 @@ impl Disk {
     /// Syncs the file's requested bytes, and makes its name durable.
     pub(super) fn sync(&mut self, id: FileId) {
         let file = self.file(id);
-        let upto = file.sync_target.min(file.live.len());
-        if upto <= file.synced && file.name_is_durable && file.truncated_tail.is_none() {
+        let upto = file.sync_target.min(file.written.len());
+        if upto <= file.synced_len && file.name_is_durable && file.truncated_tail.is_none() {
             return;
         }
-        file.synced = file.synced.max(upto);
+        file.synced_len = file.synced_len.max(upto);
         file.truncated_tail = None;
         file.name_is_durable = true;
-        let synced = file.synced;
+        let synced = file.synced_len;
         file.append_ends.retain(|&end| end > synced);
-        for (object, _) in self.live.iter().filter(|(_, other)| **other == id) {
-            self.durable.insert(object.clone(), id);
+        for (object, _) in self.live_names.iter().filter(|(_, other)| **other == id) {
+            self.durable_names.insert(object.clone(), id);
         }
         self.syncs += 1;
         self.collect_garbage();
@@ -430,7 +434,7 @@ impl Disk {
     /// Drops files that no name and no handle refers to.
     pub(super) fn collect_garbage(&mut self) {
         let removed = self.removed.iter().map(|(_, id)| id);
-        let named = self.live.values().chain(self.durable.values());
+        let named = self.live_names.values().chain(self.durable_names.values());
         let named: SortedSet<FileId> = named.chain(removed).copied().collect();
         self.files
             .retain(|id, file| file.handles > 0 || named.contains(id));

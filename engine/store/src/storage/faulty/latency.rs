@@ -1,4 +1,4 @@
-//! Simulated disk latency: a delay before each `settle` call.
+//! Simulated disk latency: a delay before each write or sync.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use super::FaultyStorage;
 use crate::task::Task;
 use crate::{Durability, MaybeSend, MaybeSync};
 
-/// Generates the delay for each `settle` call.
+/// Generates the delay for each write or sync.
 pub(super) type Latency = Arc<dyn LatencyModel>;
 
 pub(super) trait LatencyModel: MaybeSend + MaybeSync {
@@ -25,11 +25,11 @@ where
 }
 
 impl FaultyStorage {
-    /// Simulates disk latency: each later `settle` call first awaits the future that `delay` returns.
+    /// Simulates disk latency: each later write or sync first awaits the future that `delay` returns.
     ///
     /// This keeps writes in flight long enough for a crash to lose them. Call it again on the storage that a restart
     /// returns.
-    pub fn set_pace<W: Future<Output = ()> + MaybeSend + 'static>(
+    pub fn set_latency<W: Future<Output = ()> + MaybeSend + 'static>(
         &self,
         delay: impl Fn(Durability) -> W + MaybeSend + MaybeSync + 'static,
     ) {

@@ -6,10 +6,10 @@
 //! # Fault model
 //!
 //! **Bytes** pass through three states. *Appended* bytes are in the process's buffer. *Written* bytes are visible to
-//! readers and survive a process crash. *Synced* bytes survive a power failure. A `settle` call advances only the
-//! bytes that it and concurrent calls requested, not the rest of the buffer.
+//! readers and survive a process crash. *Synced* bytes survive a power failure. A write or sync request
+//! ([`Writer::settle`](crate::Writer::settle)) covers only the bytes that it and concurrent requests ask for.
 //!
-//! **Names.** A new object survives a power failure once a `Synced` `settle` call on it has succeeded, or once
+//! **Names.** A new object survives a power failure once a sync of it has succeeded, or once
 //! [`replace`](crate::Storage::replace) has renamed it. A commit alone is not enough. Until then, a power failure
 //! restores the object that previously had the name. `replace` makes the name durable, but not unsynced bytes. A
 //! removed object may reappear until a later [`commit`](crate::Storage::commit) succeeds. Bytes truncated by
@@ -21,17 +21,17 @@
 //! - [`ProcessKilled`](CrashMode::ProcessKilled): exactly the written bytes survive.
 //! - [`ProcessKilledTorn`](CrashMode::ProcessKilledTorn): in addition, any prefix of the appended bytes may survive,
 //!   and objects removed since the last commit may reappear.
-//! - [`PowerLoss`](CrashMode::PowerLoss): exactly the synced bytes survive, and the host epoch changes.
+//! - [`PowerLoss`](CrashMode::PowerLoss): exactly the synced bytes survive, and the boot ID changes.
 //! - [`PowerLossTorn`](CrashMode::PowerLossTorn): in addition, each unsynced append survives fully, partly or not at
 //!   all, or with zeros or garbage in some of its 512-byte sectors. Later appends may survive without earlier ones.
 //!   Each name that was not durable refers to the old or the new object, at random.
 //!
-//! A crash *during* an operation applies half of the bytes of an `append` or `settle`, removes half of the objects of
+//! A crash *during* an operation applies half of the bytes of an append, write or sync, removes half of the objects of
 //! a `remove`, or leaves a checkpoint without its metadata blob. All other operations are atomic, so *during* is the
 //! same as *after*.
 //!
-//! **Errors.** A failed `Written` `settle` call leaves a prefix of its bytes: as many as fit, or half. The writer is
-//! then unusable; call [`resume`](crate::Storage::resume) for a new one. A `Synced` `settle` call writes first, and a
+//! **Errors.** A failed write request leaves a prefix of its bytes: as many as fit, or half. The writer is then
+//! unusable; call [`resume`](crate::Storage::resume) for a new one. A sync request writes first, and a
 //! failure at that stage, including `Full`, behaves the same way. If the sync itself fails, the bytes are written but
 //! not synced, and no writer or process can sync the object further until it is recreated or the machine restarts. Any
 //! other failed operation has no effect.
@@ -42,8 +42,8 @@
 //! ([`Fault::FlipRead`]). `load` counts as a read of the metadata blob.
 //!
 //! **Timing.** An async operation can stay pending for a number of polls or until it is released. It gets its index
-//! when first polled and takes effect when it completes. A pending `settle` call takes effect even if it is dropped.
-//! [`FaultyStorage::set_pace`] adds latency to `settle` calls.
+//! when first polled and takes effect when it completes. A pending write or sync takes effect even if it is dropped.
+//! [`FaultyStorage::set_latency`] adds latency to writes and syncs.
 //!
 //! # Testing every crash point
 //!
@@ -87,8 +87,8 @@
 mod crash;
 mod disk;
 mod latency;
+mod persist;
 mod plan;
-mod settle;
 mod storage_impl;
 #[cfg(test)]
 mod tests;
@@ -136,14 +136,14 @@ struct State {
     plan: Plan,
     log: Vec<Op>,
     /// The number of operations started so far.
-    operations: u64,
+    operation_count: u64,
     /// Whether operations are only counted, and not recorded in `log`.
     log_disabled: bool,
     crashed: bool,
     cold_reads: bool,
     latency: Option<Latency>,
     /// Operations blocked by `Fault::Hold`, and the wakers to call on release.
-    held: SortedMap<u64, Operation>,
+    blocked_ops: SortedMap<u64, Operation>,
     wakers: SortedMap<u64, Waker>,
 }
 
@@ -162,21 +162,21 @@ impl State {
             });
         }
         let op = Op {
-            index: self.operations,
+            index: self.operation_count,
             kind,
             objects,
             bytes,
             failed: None,
         };
         let op_plan = self.plan.plan_operation(&op);
-        self.operations += 1;
-        if op_plan.held {
+        self.operation_count += 1;
+        if op_plan.is_blocked {
             let operation = Operation {
                 id: op.index,
                 action: kind.description(),
                 object: op.objects.first().cloned(),
             };
-            self.held.insert(op.index, operation);
+            self.blocked_ops.insert(op.index, operation);
         }
         if !self.log_disabled {
             self.log.push(op);
@@ -194,7 +194,7 @@ impl State {
         op_plan: &OpPlan,
         effect: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
-        self.held.remove(&op_plan.index);
+        self.blocked_ops.remove(&op_plan.index);
         self.wakers.remove(&op_plan.index);
         if self.crashed {
             return Err(self.fail(op_plan, crash_error(op_plan.kind.description())));
@@ -221,7 +221,7 @@ impl State {
 
     fn crash(&mut self) {
         self.crashed = true;
-        self.held.clear();
+        self.blocked_ops.clear();
         for waker in std::mem::take(&mut self.wakers).into_values() {
             waker.wake();
         }
@@ -253,7 +253,7 @@ impl FaultyStorage {
 
     /// If `full` is `true`, makes the storage report that it is full, regardless of its capacity.
     pub fn set_full(&self, full: bool) {
-        self.core.state.lock().disk.full = full;
+        self.core.state.lock().disk.is_full = full;
     }
 
     /// Sets the result of [`Storage::keeps_reserve`](super::Storage::keeps_reserve). Use `true` to model browser
@@ -276,7 +276,7 @@ impl FaultyStorage {
     /// Stops recording operations in the [`log`](Self::log), to bound the memory use of long runs.
     ///
     /// Call this before the first operation, and again on the storage that a restart returns.
-    pub fn keep_no_log(&self) {
+    pub fn disable_log(&self) {
         self.core.state.lock().log_disabled = true;
     }
 
@@ -296,14 +296,14 @@ impl FaultyStorage {
     #[must_use]
     pub fn restart(&self, mode: CrashMode) -> Self {
         self.crash();
-        self.survivor(mode)
+        self.after_crash(mode)
     }
 
     /// Returns a new storage with the data that would survive a crash now, without crashing this one.
     #[must_use]
-    pub fn survivor(&self, mode: CrashMode) -> Self {
+    pub fn after_crash(&self, mode: CrashMode) -> Self {
         let survivor = Self::new();
-        survivor.core.state.lock().disk = self.core.state.lock().disk.survivor(mode);
+        survivor.core.state.lock().disk = self.core.state.lock().disk.after_crash(mode);
         survivor
     }
 
@@ -314,7 +314,7 @@ impl FaultyStorage {
 
     /// Returns the number of operations so far, which is also the index of the next one.
     pub fn operations(&self) -> u64 {
-        self.core.state.lock().operations
+        self.core.state.lock().operation_count
     }
 
     /// Returns the number of logged operations of `kind`, including failed ones.
@@ -328,7 +328,7 @@ impl FaultyStorage {
         self.core.state.lock().log.clone()
     }
 
-    /// Returns the number of simulated disk syncs. Concurrent `settle` calls share one, and calls with nothing to sync
+    /// Returns the number of simulated disk syncs. Concurrent sync requests share one, and requests with nothing to sync
     /// cause none.
     pub fn syncs(&self) -> u64 {
         self.core.state.lock().disk.syncs
@@ -336,14 +336,14 @@ impl FaultyStorage {
 
     /// Returns the indexes of the operations blocked by [`Fault::Hold`], in ascending order.
     pub fn held(&self) -> Vec<u64> {
-        self.core.state.lock().held.keys().copied().collect()
+        self.core.state.lock().blocked_ops.keys().copied().collect()
     }
 
     /// Resumes an operation blocked by [`Fault::Hold`].
     pub fn release(&self, index: u64) {
         let waker = {
             let mut state = self.core.state.lock();
-            state.held.remove(&index);
+            state.blocked_ops.remove(&index);
             state.wakers.remove(&index)
         };
         if let Some(waker) = waker {
@@ -371,7 +371,7 @@ impl FaultyStorage {
     /// Returns the written bytes of `object`, or `None` if it does not exist.
     pub fn bytes_of(&self, object: &Object) -> Option<Vec<u8>> {
         let state = self.core.state.lock();
-        Some(state.disk.file_named(object)?.live.clone())
+        Some(state.disk.file_named(object)?.written.clone())
     }
 
     /// Returns the bytes of `object` that would survive a power failure, or `None` if the object would not.
@@ -418,7 +418,7 @@ impl fmt::Debug for FaultyStorage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.core.state.lock();
         f.debug_struct("FaultyStorage")
-            .field("operations", &state.operations)
+            .field("operations", &state.operation_count)
             .field("crashed", &state.crashed)
             .field("objects", &state.disk.objects())
             .finish()

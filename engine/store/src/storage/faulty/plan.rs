@@ -10,7 +10,8 @@ use crate::random::Random;
 use crate::storage::{Durability, Object};
 use crate::{Error, ErrorKind};
 
-/// The type of an operation on a storage, writer or reader. Each variant is named after its method.
+/// The type of an operation on a storage, writer or reader. Each variant is named after its method: `Room` is a free-space
+/// query, `SettleWritten` a write, and `SettleSynced` a sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs)]
 pub enum OpKind {
@@ -30,7 +31,7 @@ pub enum OpKind {
 }
 
 impl OpKind {
-    pub(super) fn settle(to: Durability) -> Self {
+    pub(super) fn for_durability(to: Durability) -> Self {
         match to {
             Durability::Written => Self::SettleWritten,
             Durability::Synced => Self::SettleSynced,
@@ -117,7 +118,7 @@ pub struct When {
     index: Option<u64>,
     kinds: Vec<OpKind>,
     object: Option<Object>,
-    test: Option<Arc<Predicate>>,
+    predicate: Option<Arc<Predicate>>,
     skip: u64,
 }
 
@@ -130,7 +131,7 @@ impl When {
             index: None,
             kinds: Vec::new(),
             object: None,
-            test: None,
+            predicate: None,
             skip: 0,
         }
     }
@@ -165,7 +166,7 @@ impl When {
     /// Restricts the condition to operations for which `test` returns `true`.
     #[must_use]
     pub fn matching(mut self, test: impl Fn(&Op) -> bool + Send + Sync + 'static) -> Self {
-        self.test = Some(Arc::new(test));
+        self.predicate = Some(Arc::new(test));
         self
     }
 
@@ -180,7 +181,7 @@ impl When {
         let matches = self.index.is_none_or(|index| index == op.index)
             && (self.kinds.is_empty() || self.kinds.contains(&op.kind))
             && self.object.as_ref().is_none_or(|o| op.objects.contains(o))
-            && self.test.as_ref().is_none_or(|test| test(op));
+            && self.predicate.as_ref().is_none_or(|test| test(op));
         if matches && self.skip > 0 {
             self.skip -= 1;
             return false;
@@ -195,7 +196,7 @@ impl fmt::Debug for When {
             .field("index", &self.index)
             .field("kinds", &self.kinds)
             .field("object", &self.object)
-            .field("test", &self.test.is_some())
+            .field("test", &self.predicate.is_some())
             .field("skip", &self.skip)
             .finish()
     }
@@ -227,7 +228,7 @@ struct Rule {
     when: When,
     fault: Fault,
     once: bool,
-    spent: bool,
+    is_exhausted: bool,
 }
 
 /// A point at which a workload can crash.
@@ -281,7 +282,7 @@ impl Plan {
             when,
             fault,
             once,
-            spent: false,
+            is_exhausted: false,
         });
         self
     }
@@ -294,13 +295,13 @@ impl Plan {
             error: None,
             flipped_bit: None,
             polls: 0,
-            held: false,
+            is_blocked: false,
         };
         for rule in &mut self.rules {
-            if rule.spent || !rule.when.evaluate(op) {
+            if rule.is_exhausted || !rule.when.evaluate(op) {
                 continue;
             }
-            rule.spent = rule.once;
+            rule.is_exhausted = rule.once;
             op_plan.add(&rule.fault);
         }
         op_plan
@@ -316,7 +317,7 @@ pub(super) struct OpPlan {
     pub(super) error: Option<ErrorKind>,
     pub(super) flipped_bit: Option<u64>,
     pub(super) polls: u64,
-    pub(super) held: bool,
+    pub(super) is_blocked: bool,
 }
 
 impl OpPlan {
@@ -326,7 +327,7 @@ impl OpPlan {
             Fault::Fail => _ = self.error.get_or_insert(ErrorKind::Failed),
             Fault::Full => _ = self.error.get_or_insert(ErrorKind::Full),
             Fault::FlipRead(bit) => _ = self.flipped_bit.get_or_insert(*bit),
-            Fault::Hold => self.held = true,
+            Fault::Hold => self.is_blocked = true,
             Fault::Delay { polls, seed } => {
                 let mut random = Random::new(seed ^ self.index.rotate_left(32));
                 let span = polls.end().saturating_sub(*polls.start());

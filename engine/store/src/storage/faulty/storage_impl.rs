@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::disk::FileId;
+use super::persist::{PendingPersist, await_delay};
 use super::plan::{OpKind, OpPlan};
-use super::settle::{PendingSettle, pause};
 use super::{Core, FaultyStorage, State};
 use crate::storage::memory::{past_end_error, slice};
 use crate::storage::{Contents, Durability, MaybeSend, Object, Operation, Reader, Storage, Writer};
@@ -24,7 +24,7 @@ impl FaultyStorage {
         effect: impl FnOnce(&mut State, &OpPlan) -> Result<T>,
     ) -> Result<T> {
         let op_plan = self.core.state.lock().begin(kind, objects, bytes)?;
-        pause(&self.core, &op_plan).await;
+        await_delay(&self.core, &op_plan).await;
         self.core.finish(&op_plan, effect)
     }
 
@@ -98,7 +98,7 @@ impl Storage for FaultyStorage {
             Ok(Contents {
                 meta,
                 objects: state.disk.objects(),
-                host_epoch: Some(state.disk.host_epoch),
+                host_epoch: Some(state.disk.boot_id),
             })
         })
         .await
@@ -194,7 +194,7 @@ impl Storage for FaultyStorage {
 
     fn oldest_operation(&self) -> Option<Operation> {
         let state = self.core.state.lock();
-        let mut held = state.held.values();
+        let mut held = state.blocked_ops.values();
         let oldest = held.find(|op| !matches!(op.object, Some(Object::Archive(_))));
         oldest.cloned()
     }
@@ -243,7 +243,9 @@ impl Writer for FaultyWriter {
             if let Some(delay) = delay {
                 delay.await;
             }
-            PendingSettle::begin(handle, writer, upto, to)?.wait().await
+            PendingPersist::begin(handle, writer, upto, to)?
+                .wait()
+                .await
         }
     }
 }
@@ -264,7 +266,7 @@ impl FaultyReader {
 
     fn finish(&self, op_plan: &OpPlan, offset: u64, len: u32) -> Result<Bytes> {
         self.handle.core.finish(op_plan, |state, op_plan| {
-            let live = &state.disk.file(self.handle.file).live;
+            let live = &state.disk.file(self.handle.file).written;
             let Some(bytes) = slice(live, offset, len) else {
                 return Err(past_end_error(&self.handle.object, offset, len, live.len()));
             };
@@ -290,7 +292,7 @@ impl Reader for FaultyReader {
 
     async fn read_at(&self, offset: u64, len: u32) -> Result<Bytes> {
         let op_plan = self.begin(len)?;
-        pause(&self.handle.core, &op_plan).await;
+        await_delay(&self.handle.core, &op_plan).await;
         self.finish(&op_plan, offset, len)
     }
 }

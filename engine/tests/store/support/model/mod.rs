@@ -244,7 +244,7 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         self.check_get(key, found.as_deref(), before);
         let before = self.now();
         let mut out = b"before".to_vec();
-        if let Some(exists) = self.db().get_now(key, &mut out).unwrap() {
+        if let Some(exists) = self.db().try_get(key, &mut out).unwrap() {
             let found = exists.then(|| out.strip_prefix(b"before").unwrap());
             self.check_get(key, found, before);
         }

@@ -16,7 +16,7 @@ pub enum Write {
         len: u16,
         seed: u64,
     },
-    PutFor {
+    PutWithTtl {
         key_id: u16,
         len: u16,
         seed: u64,
@@ -94,7 +94,7 @@ impl Write {
     pub fn add_to(&self, batch: &mut Batch, now_ms: u64) {
         match self {
             Self::Put { key_id, len, seed } => _ = batch.put(&key(*key_id), &value(*len, *seed)),
-            Self::PutFor {
+            Self::PutWithTtl {
                 key_id,
                 len,
                 seed,

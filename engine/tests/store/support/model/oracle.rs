@@ -10,7 +10,7 @@ use super::operations::{Write, key, value};
 type TimeWindow = (u64, u64);
 
 #[derive(Clone, Debug)]
-struct Slot {
+struct ExpectedValue {
     value: Vec<u8>,
     /// The earliest and latest possible expiry time, if the key has a TTL.
     expiry: Option<TimeWindow>,
@@ -25,7 +25,7 @@ enum Presence {
     Either,
 }
 
-impl Slot {
+impl ExpectedValue {
     fn presence(&self, now: TimeWindow) -> Presence {
         match self.expiry {
             Some((_, latest)) if latest <= now.0 => Presence::Absent,
@@ -38,20 +38,21 @@ impl Slot {
 /// A reference model of the store, against which reads are checked.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
-    slots: BTreeMap<Vec<u8>, Slot>,
+    values: BTreeMap<Vec<u8>, ExpectedValue>,
 }
 
 impl Oracle {
     pub fn put(&mut self, key: &[u8], value: &[u8], expiry: Option<TimeWindow>) {
         let value = value.to_vec();
-        self.slots.insert(key.to_vec(), Slot { value, expiry });
+        self.values
+            .insert(key.to_vec(), ExpectedValue { value, expiry });
     }
 
     /// Applies a write that was executed within `window`.
     pub fn write(&mut self, write: &Write, window: TimeWindow) {
         match write {
             Write::Put { key_id, len, seed } => self.put(&key(*key_id), &value(*len, *seed), None),
-            Write::PutFor {
+            Write::PutWithTtl {
                 key_id,
                 len,
                 seed,
@@ -60,10 +61,10 @@ impl Oracle {
                 let expiry = (window.0 + ttl_ms, window.1 + ttl_ms);
                 self.put(&key(*key_id), &value(*len, *seed), Some(expiry));
             }
-            Write::Delete { key_id } => _ = self.slots.remove(&key(*key_id)),
+            Write::Delete { key_id } => _ = self.values.remove(&key(*key_id)),
             Write::DeleteRange { start, end } => {
                 let (start, end) = (key(*start), end.map(key));
-                self.slots
+                self.values
                     .retain(|key, _| *key < start || end.as_ref().is_some_and(|end| key >= end));
             }
             // All deadlines in a batch are based on one clock reading, taken before the batch is built.
@@ -75,12 +76,12 @@ impl Oracle {
 
     /// Returns the number of keys that have expired and were not written since.
     pub fn expired_count(&self, now: u64) -> u64 {
-        let is_expired = |slot: &&Slot| slot.presence((now, now)) == Presence::Absent;
-        self.slots.values().filter(is_expired).count() as u64
+        let is_expired = |slot: &&ExpectedValue| slot.presence((now, now)) == Presence::Absent;
+        self.values.values().filter(is_expired).count() as u64
     }
 
     pub fn check_get(&self, key: &[u8], found: Option<&[u8]>, now: TimeWindow) {
-        let slot = self.slots.get(key);
+        let slot = self.values.get(key);
         let presence = slot.map_or(Presence::Absent, |slot| slot.presence(now));
         let is_valid = match found {
             Some(found) => {
@@ -96,14 +97,14 @@ impl Oracle {
 
     /// Like [`Self::check_get`], when only the value's length is known.
     pub fn check_len(&self, key: &[u8], found: Option<usize>, now: TimeWindow) {
-        let value = self.slots.get(key).map(|slot| &slot.value[..]);
+        let value = self.values.get(key).map(|slot| &slot.value[..]);
         let value = value.filter(|value| Some(value.len()) == found);
         self.check_get(key, value, now);
     }
 
     /// Checks that a scan of `range` returned exactly the live keys.
     pub fn check_scan(&self, range: &Range, found: &[(Vec<u8>, Vec<u8>)], now: TimeWindow) {
-        let expected = self.slots.iter().filter(|(key, _)| {
+        let expected = self.values.iter().filter(|(key, _)| {
             range.start.as_deref().is_none_or(|start| &key[..] >= start)
                 && range.end.as_deref().is_none_or(|end| &key[..] < end)
         });

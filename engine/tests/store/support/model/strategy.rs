@@ -18,7 +18,7 @@ fn plain_write() -> impl Strategy<Value = Write> {
     prop_oneof![
         10 => (key_id.clone(), value_len(), any::<u64>()).prop_map(|(key_id, len, seed)| Write::Put { key_id, len, seed }),
         2 => (key_id.clone(), value_len(), any::<u64>(), ttl)
-            .prop_map(|(key_id, len, seed, ttl_ms)| Write::PutFor { key_id, len, seed, ttl_ms }),
+            .prop_map(|(key_id, len, seed, ttl_ms)| Write::PutWithTtl { key_id, len, seed, ttl_ms }),
         4 => key_id.clone().prop_map(|key_id| Write::Delete { key_id }),
         1 => (key_id.clone(), option::weighted(0.9, key_id))
             .prop_map(|(start, end)| Write::DeleteRange { start, end }),

@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime> Subject<S, R> for Db<S, R> {
             Write::Put { key_id, len, seed } => {
                 Db::put(self, &key(*key_id), &value(*len, *seed)).await
             }
-            Write::PutFor {
+            Write::PutWithTtl {
                 key_id,
                 len,
                 seed,

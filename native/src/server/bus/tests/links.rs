@@ -129,7 +129,7 @@ async fn a_node_that_has_left_the_map_is_dropped() {
     })
     .await;
     one.send(2, 1);
-    assert_eq!(one.bus.unaddressed(), 1);
+    assert_eq!(one.bus.unroutable_packets(), 1);
 }
 
 #[tokio::test]

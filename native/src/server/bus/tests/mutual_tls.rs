@@ -7,9 +7,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair,
 use super::*;
 
 /// A certificate authority (CA) for tests.
-pub(super) struct Authority(CertifiedIssuer<'static, KeyPair>);
+pub(super) struct TestCa(CertifiedIssuer<'static, KeyPair>);
 
-impl Authority {
+impl TestCa {
     pub(super) fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -36,43 +36,43 @@ pub(super) struct TlsFiles {
     _directory: tempfile::TempDir,
     pub(super) certificate: PathBuf,
     pub(super) key: PathBuf,
-    pub(super) authority: PathBuf,
+    pub(super) ca: PathBuf,
 }
 
 impl TlsFiles {
-    pub(super) fn new(issuer: &Authority, trusted: &Authority) -> Self {
+    pub(super) fn new(issuer: &TestCa, trusted: &TestCa) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let file = |name: &str| directory.path().join(name);
         let files = Self {
             certificate: file("node.crt"),
             key: file("node.key"),
-            authority: file("ca.crt"),
+            ca: file("ca.crt"),
             _directory: directory,
         };
         files.write(issuer, 2900);
-        std::fs::write(&files.authority, trusted.pem()).unwrap();
+        std::fs::write(&files.ca, trusted.pem()).unwrap();
         files
     }
 
-    pub(super) fn write(&self, issuer: &Authority, expiry_year: i32) {
+    pub(super) fn write(&self, issuer: &TestCa, expiry_year: i32) {
         let [certificate, key] = issuer.issue(expiry_year);
         std::fs::write(&self.certificate, certificate).unwrap();
         std::fs::write(&self.key, key).unwrap();
     }
 
     pub(super) fn tls(&self) -> Tls {
-        Tls::read(&self.certificate, &self.key, &self.authority).unwrap()
+        Tls::read(&self.certificate, &self.key, &self.ca).unwrap()
     }
 }
 
 /// Returns TLS credentials that are issued by `authority` and trust it.
-fn credentials(authority: &Authority) -> Option<Tls> {
+fn credentials(authority: &TestCa) -> Option<Tls> {
     Some(TlsFiles::new(authority, authority).tls())
 }
 
 #[tokio::test]
 async fn nodes_exchange_packets_over_tls() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     for secret in [None, Some(secret())] {
         let node = |id| tls_config(id, secret.clone(), credentials(&authority));
         let [one, two] = start_pair(node(1), node(2), 7);
@@ -87,7 +87,7 @@ async fn nodes_exchange_packets_over_tls() {
 
 #[tokio::test]
 async fn heartbeats_keep_an_idle_tls_connection_open() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let node = |id| {
         let mut config = tls_config(id, None, credentials(&authority));
         config.limits.heartbeat_interval = Duration::from_millis(30);
@@ -102,7 +102,7 @@ async fn heartbeats_keep_an_idle_tls_connection_open() {
 
 #[tokio::test]
 async fn a_client_certificate_from_an_unknown_ca_is_rejected() {
-    let (cluster_ca, other_ca) = (Authority::new(), Authority::new());
+    let (cluster_ca, other_ca) = (TestCa::new(), TestCa::new());
     // The dialler trusts the cluster's CA. Otherwise it would reject the connection first.
     let untrusted = TlsFiles::new(&other_ca, &cluster_ca);
     let dialler = tls_config(1, None, Some(untrusted.tls()));
@@ -118,7 +118,7 @@ async fn a_client_certificate_from_an_unknown_ca_is_rejected() {
 
 #[tokio::test]
 async fn a_server_certificate_from_an_unknown_ca_is_rejected() {
-    let (cluster_ca, other_ca) = (Authority::new(), Authority::new());
+    let (cluster_ca, other_ca) = (TestCa::new(), TestCa::new());
     let untrusted = TlsFiles::new(&other_ca, &cluster_ca);
     let dialler = tls_config(1, None, credentials(&cluster_ca));
     let acceptor = tls_config(2, None, Some(untrusted.tls()));
@@ -131,7 +131,7 @@ async fn a_server_certificate_from_an_unknown_ca_is_rejected() {
 
 #[tokio::test]
 async fn an_expired_certificate_is_rejected() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let expired = TlsFiles::new(&authority, &authority);
     expired.write(&authority, 2000);
     let dialler = tls_config(1, None, Some(expired.tls()));
@@ -141,7 +141,7 @@ async fn an_expired_certificate_is_rejected() {
 
 #[tokio::test]
 async fn a_tls_node_rejects_a_plaintext_peer() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let acceptor = tls_config(2, Some(secret()), credentials(&authority));
     let [one, two] = start_pair(config(1, Some(secret())), acceptor, 7);
     two.wait_for_rejection(Rejection::Tls).await;
@@ -153,7 +153,7 @@ async fn a_tls_node_rejects_a_plaintext_peer() {
 
 #[tokio::test]
 async fn a_tls_node_does_not_fall_back_to_plaintext() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let dialler = tls_config(1, Some(secret()), credentials(&authority));
     let [one, two] = start_pair(dialler, config(2, Some(secret())), 7);
     two.wait_for_rejection(Rejection::Tls).await;
@@ -166,7 +166,7 @@ async fn a_tls_node_does_not_fall_back_to_plaintext() {
 
 #[tokio::test]
 async fn a_valid_certificate_with_a_wrong_secret_is_rejected() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let other = Secret::new(b"what the nodes of another know").unwrap();
     let dialler = tls_config(1, Some(other), credentials(&authority));
     let acceptor = tls_config(2, Some(secret()), credentials(&authority));
@@ -175,7 +175,7 @@ async fn a_valid_certificate_with_a_wrong_secret_is_rejected() {
 
 #[tokio::test]
 async fn tls_allows_a_non_loopback_bus() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let exposed = BusConfig {
         listen: SocketAddr::from(([0, 0, 0, 0], 0)),
         ..tls_config(1, None, credentials(&authority))
@@ -185,19 +185,19 @@ async fn tls_allows_a_non_loopback_bus() {
 
 #[test]
 fn errors_name_invalid_files_without_their_contents() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let files = TlsFiles::new(&authority, &authority);
     let failure = |certificate: &Path, key: &Path, authority: &Path| {
         let failure = Tls::read(certificate, key, authority).unwrap_err();
         failure.to_string()
     };
     let missing = Path::new("there/is/none");
-    let (certificate, key, authority) = (&files.certificate, &files.key, &files.authority);
+    let (certificate, key, authority) = (&files.certificate, &files.key, &files.ca);
     assert!(failure(missing, key, authority).contains("there/is/none"));
     assert!(failure(key, key, authority).contains("node.key"));
     assert!(failure(certificate, authority, authority).contains("ca.crt"));
     assert!(failure(certificate, key, key).contains("node.key"));
-    let other = TlsFiles::new(&Authority::new(), &Authority::new());
+    let other = TlsFiles::new(&TestCa::new(), &TestCa::new());
     let swapped = failure(certificate, &other.key, authority);
     assert!(swapped.contains("--bus-tls-key"), "{swapped}");
     assert!(!swapped.contains("PRIVATE"), "{swapped}");

@@ -1,6 +1,6 @@
 //! Tests of credential rotation on running nodes.
 
-use super::mutual_tls::{Authority, TlsFiles};
+use super::mutual_tls::{TestCa, TlsFiles};
 use super::*;
 
 /// Whether `node` accepts a peer with these credentials.
@@ -24,7 +24,7 @@ async fn a_secret_is_rotated_in_three_phases() {
     assert!(!accepts_peer(&node, parse(new), None).await);
     for lines in [format!("{old}\n{new}\n"), format!("{new}\n{old}\n")] {
         std::fs::write(&file, &lines).unwrap();
-        secret.allow_reload();
+        secret.expire_check_interval();
         for other in [old, new] {
             assert!(accepts_peer(&node, parse(other), None).await, "{other}");
         }
@@ -34,14 +34,14 @@ async fn a_secret_is_rotated_in_three_phases() {
         }
     }
     std::fs::write(&file, new).unwrap();
-    secret.allow_reload();
+    secret.expire_check_interval();
     assert!(accepts_peer(&node, parse(new), None).await);
     assert!(!accepts_peer(&node, parse(old), None).await);
 }
 
 #[tokio::test]
 async fn a_ca_is_rotated_while_the_node_runs() {
-    let (old, new) = (Authority::new(), Authority::new());
+    let (old, new) = (TestCa::new(), TestCa::new());
     let files = TlsFiles::new(&old, &old);
     let tls = files.tls();
     let node = TestNode::start(tls_config(1, None, Some(tls.clone())));
@@ -50,8 +50,8 @@ async fn a_ca_is_rotated_while_the_node_runs() {
     assert!(accepts_peer(&node, None, old_tls()).await);
     assert!(!accepts_peer(&node, None, new_tls()).await);
     // The node trusts both CAs, and still presents the certificate from the old CA.
-    std::fs::write(&files.authority, old.pem() + &new.pem()).unwrap();
-    tls.allow_reload();
+    std::fs::write(&files.ca, old.pem() + &new.pem()).unwrap();
+    tls.expire_check_interval();
     assert!(accepts_peer(&node, None, old_tls()).await);
     assert!(accepts_peer(&node, None, Some(TlsFiles::new(&new, &old).tls())).await);
     // A new certificate with the old key is ignored.
@@ -59,13 +59,13 @@ async fn a_ca_is_rotated_while_the_node_runs() {
     files.write(&new, 2900);
     let new_key = std::fs::read(&files.key).unwrap();
     std::fs::write(&files.key, key).unwrap();
-    tls.allow_reload();
+    tls.expire_check_interval();
     assert!(accepts_peer(&node, None, old_tls()).await);
     std::fs::write(&files.key, new_key).unwrap();
-    tls.allow_reload();
+    tls.expire_check_interval();
     assert!(accepts_peer(&node, None, new_tls()).await);
-    std::fs::write(&files.authority, new.pem()).unwrap();
-    tls.allow_reload();
+    std::fs::write(&files.ca, new.pem()).unwrap();
+    tls.expire_check_interval();
     assert!(!accepts_peer(&node, None, Some(TlsFiles::new(&old, &new).tls())).await);
     assert!(accepts_peer(&node, None, new_tls()).await);
 }

@@ -38,7 +38,7 @@ pub(super) fn seek(boundary: &[u8], session: &mut ClusterSession) -> Reply {
     Reply::OK
 }
 
-pub(super) fn open_kept(range: &Bytes, session: &mut ClusterSession, member: &Member) -> Reply {
+pub(super) fn open_retained(range: &Bytes, session: &mut ClusterSession, member: &Member) -> Reply {
     session.backup = None;
     let range = match parse_range(range) {
         Ok(range) => range,

@@ -70,7 +70,7 @@ fn ring_subcommands_become_proposals() {
     };
     let throttled = MoveSettings {
         bytes_per_second: 1000,
-        at_once: 2,
+        max_concurrent: 2,
         ..current
     };
     let quorum = Quorum::new(3, 3, 1).unwrap();

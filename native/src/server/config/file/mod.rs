@@ -180,7 +180,7 @@ pub(crate) fn validate_entry<'a>(
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
     let arg = arg.ok_or_else(|| unknown_setting_message(name, args))?;
-    // An empty password is validated like an empty flag: it often comes from an unset variable.
+    // An empty `requirepass` is not skipped, but validated as the empty flag is: it often comes from an unset variable.
     if value.is_empty() && arg.get_default_values().is_empty() && name != "requirepass" {
         return Ok(None);
     }
@@ -238,7 +238,7 @@ mod tests {
 
     use super::*;
     use crate::cli::{Cli, case_insensitive};
-    use crate::server::config::Switch;
+    use crate::server::config::YesNo;
 
     pub(crate) fn parse_config(text: &str, args: &[&str]) -> Result<Config, String> {
         let directory = tempfile::tempdir().unwrap();
@@ -250,7 +250,7 @@ mod tests {
         let matches = command.try_get_matches_from(args);
         let mut cli = Cli::from_arg_matches(&matches.map_err(|error| error.to_string())?).unwrap();
         let config = cli.server_config().unwrap();
-        config.notes = warnings;
+        config.warnings = warnings;
         Ok(config.clone())
     }
 
@@ -259,7 +259,7 @@ mod tests {
         let text = "port = 7000\nmemory = \"64mb\"\nappendonly = false\n";
         let config = parse_config(text, &["--port", "1"]).unwrap();
         assert_eq!((config.port, config.memory), (1, 64 << 20));
-        assert_eq!(config.archive.appendonly, Switch::No);
+        assert_eq!(config.archive.appendonly, YesNo::No);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
             "# From Redis.\nAPPENDONLY No\r\ntimeout 5m\r\nmaxmemory \"64mb\"\r\n",
         ] {
             let config = parse_config(text, &[]).unwrap();
-            assert_eq!(config.archive.appendonly, Switch::No, "{text}");
+            assert_eq!(config.archive.appendonly, YesNo::No, "{text}");
             assert_eq!(config.limits.timeout, 300, "{text}");
             assert_eq!(config.memory, 64 << 20, "{text}");
             assert_eq!(config.membership.join, None, "{text}");
@@ -331,14 +331,14 @@ mod tests {
         let text = "port 7000\nmaxmemory-samples 100\ndaemonize yes\nhz 10\n";
         let config = parse_config(text, &[]).unwrap();
         assert_eq!(config.port, 7000);
-        let [warning] = &config.notes[..] else {
-            panic!("{:?}", config.notes);
+        let [warning] = &config.warnings[..] else {
+            panic!("{:?}", config.warnings);
         };
         assert!(
             warning.starts_with("ignoring unsupported directives")
                 && warning.ends_with("settings: maxmemory-samples (line 2); daemonize (line 3)"),
             "{warning}"
         );
-        assert!(parse_config("port = 1", &[]).unwrap().notes.is_empty());
+        assert!(parse_config("port = 1", &[]).unwrap().warnings.is_empty());
     }
 }

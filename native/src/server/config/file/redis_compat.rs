@@ -2,7 +2,7 @@
 
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live_settings::{
-    IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical,
+    IGNORED, IgnoredSetting, OutputLimits, PERCENTILES, canonical_name,
 };
 use trilith_session::access::default_user_rules;
 
@@ -125,7 +125,7 @@ impl Translation {
         known: &[&str],
     ) -> Result<Option<(&'a str, String)>, String> {
         let Directive { name, args, .. } = directive;
-        Ok(Some(match (canonical(name), &args[..]) {
+        Ok(Some(match (canonical_name(name), &args[..]) {
             ("bind", [first, rest @ ..]) => {
                 if !rest.is_empty() {
                     let reason = format!("{}: only the first address is used", rest.join(" "));
@@ -146,7 +146,7 @@ impl Translation {
             ("loglevel", [level]) => ("log-level", level.clone()),
             (name @ ("tls-protocols" | PERCENTILES), [_, ..]) => (name, args.join(" ")),
             (name @ "client-output-buffer-limit", [_, ..]) => {
-                // Each class usually has a line of its own.
+                // Each client class usually has a line of its own, so append to the earlier value.
                 let args = args.join(" ");
                 OutputLimits::parse(&args).map_err(|message| format!("`{name}`: {message}"))?;
                 let previous = self.entries.iter().find(|entry| entry.name == name);
@@ -158,7 +158,7 @@ impl Translation {
                 self.ignore(directive, "0: the memory budget cannot be unlimited");
                 return Ok(None);
             }
-            // Other versions of Redis accept other values, and the node does not need this one.
+            // Skip the invalid value: other versions of Redis may accept it, and the setting has no effect here.
             (name, args) if is_invalid_and_ignored(name, args) => {
                 self.ignore(directive, "");
                 return Ok(None);

@@ -172,7 +172,7 @@ mod tests {
         let text = "tls-cluster no\nmasterauth x\nlazyfree-lazy-user-del no\nacl-pubsub-default resetchannels\n\
                     tls-port 0\ntls-cert-file node.crt\nuser default on nopass sanitize-payload ~* &* alldbs +@all\n";
         let config = parse_config(text, &[]).unwrap();
-        assert!(config.notes[0].contains("tls-cert-file (line 6)"));
+        assert!(config.warnings[0].contains("tls-cert-file (line 6)"));
         assert!(config.check().is_ok());
     }
 

@@ -33,7 +33,7 @@ impl Config {
             LogFormat::Json => log.with(output.json().flatten_event(true)).init(),
         }
         FILTER.get_or_init(|| handle);
-        for warning in &self.notes {
+        for warning in &self.warnings {
             tracing::warn!("{warning}");
         }
     }

@@ -9,12 +9,12 @@ use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live_settings::{LiveSettings, OutputLimits, Setting};
 use trilith_store::sorted::SortedMap;
 
-use super::{Config, Switch};
+use super::{Config, YesNo};
 use crate::server::process::descriptors::reserve_for_clients;
 
 /// Returns the runtime settings with their values at startup.
 pub fn initial(config: &Config) -> LiveSettings {
-    let (limits, monitoring, access) = (&config.limits, &config.watch, &config.access);
+    let (limits, monitoring, access) = (&config.limits, &config.monitoring, &config.access);
     let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let value = |setting| match setting {
         Setting::AclLogMaxLen => monitoring.acllog_max_len.into(),
@@ -26,7 +26,7 @@ pub fn initial(config: &Config) -> LiveSettings {
         Setting::MaxMemory => size(config.memory),
         Setting::MaxMemoryClients => limits.maxmemory_clients,
         Setting::NotifyKeyspaceEvents => monitoring.notify_keyspace_events.bits(),
-        Setting::ProtectedMode => (access.protected_mode == Switch::Yes).into(),
+        Setting::ProtectedMode => (access.protected_mode == YesNo::Yes).into(),
         Setting::ProtoMaxBulkLen => size(limits.proto_max_bulk_len),
         Setting::PubSubBufferLimit => limits.initial_pubsub_limit(),
         Setting::QueryBufferLimit => size(limits.client_query_buffer_limit),
@@ -39,7 +39,7 @@ pub fn initial(config: &Config) -> LiveSettings {
         Setting::ScriptTimeLimit => limits.script_time_limit.into(),
         Setting::ScriptMemoryLimit => size(limits.script_memory_limit),
         Setting::BusyReplyThreshold => limits.busy_reply_threshold.into(),
-        Setting::LatencyTracking => (monitoring.latency_tracking == Switch::Yes).into(),
+        Setting::LatencyTracking => (monitoring.latency_tracking == YesNo::Yes).into(),
         Setting::SlowLogEntryMaxArgc => monitoring.slowlog_entry_max_argc.into(),
         Setting::SlowLogEntryMaxStringLen => size(monitoring.slowlog_entry_max_string_len),
         Setting::TrackingTableMaxKeys => size(limits.tracking_table_max_keys),
@@ -80,7 +80,7 @@ pub fn option_of(name: &str) -> &str {
 /// Returns the values that CONFIG GET shows on a node started without options, by name.
 pub(crate) fn defaults() -> SortedMap<&'static str, String> {
     let save = SavePoints::parse("auto").unwrap_or_default();
-    let live = LiveSettings::new(Setting::default_value, save, OutputLimits::standard());
+    let live = LiveSettings::new(Setting::default_value, save, OutputLimits::defaults());
     live.entries().collect()
 }
 

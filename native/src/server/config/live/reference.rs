@@ -35,7 +35,7 @@ the command, except that `requirepass`, and in standalone mode `notify-keyspace-
 | `YES\|NO` | `yes` or `no`. `true`, `on`, `1`, `false`, `off` and `0` also work, except in `CONFIG SET`. |
 "#;
 
-const WITHOUT_EFFECT: &str = "
+const IGNORED_SECTION: &str = "
 ## Redis compatibility (accepted, but without effect)
 
 These settings tune mechanisms that Trilith lacks or keeps fixed. They can be given like the others, also with `CONFIG SET`, and
@@ -62,7 +62,7 @@ fn markdown() -> String {
         let cells = row(arg).map(|cell| cell.replace('|', "\\|"));
         writeln!(page, "| {} |", cells.join(" | ")).unwrap();
     }
-    page += WITHOUT_EFFECT;
+    page += IGNORED_SECTION;
     for setting in IGNORED {
         let default = setting.format(setting.default);
         writeln!(page, "| `{}` | `{default}` |", setting.name).unwrap();

@@ -17,7 +17,7 @@ use trilith_redis::archive::{ArchiveOptions, RDB_FILE};
 use crate::embedded::files::archive_dir::ArchiveDir;
 use crate::embedded::files::{DataDir, StoreSwap, resume_swap};
 use crate::embedded::single_node::{self as node, bulk_load_options};
-use crate::server::config::{Config, RecoverWhen};
+use crate::server::config::{Config, RecoveryTrigger};
 use crate::server::data_dir::saved_map;
 use crate::server::failure::{CHECK_DISK, Failure, diagnose};
 use crate::server::process::timestamp::format_time;
@@ -62,7 +62,7 @@ pub(crate) async fn recover_and_open(
     if !is_corrupt_or_missing(&error) || !has_archive(&archive).await {
         return Err(open_failure(error));
     }
-    let lost = LostStore {
+    let lost = FailedStore {
         config,
         error,
         archive,
@@ -106,7 +106,7 @@ async fn try_open(config: &Config, options: &Options) -> trilith::Result<NodeSto
         let store = OpenedStore::open(storage.clone(), NativeRuntime::new(), options).await?;
         trilith::Result::Ok((store, storage.data_dir()?))
     };
-    if config.recover_from_archive == Some(RecoverWhen::Verify) {
+    if config.recover_from_archive == Some(RecoveryTrigger::Verify) {
         tracing::info!("verifying the store");
         // Leave the archive untouched until it is known whether recovery needs it.
         let archive = ArchiveOptions::default();
@@ -145,13 +145,13 @@ async fn has_archive(archive: &Path) -> bool {
 }
 
 /// A store that cannot be opened, but has an archive.
-struct LostStore<'a> {
+struct FailedStore<'a> {
     config: &'a Config,
     error: Error,
     archive: PathBuf,
 }
 
-impl LostStore<'_> {
+impl FailedStore<'_> {
     fn describe(&self) -> String {
         let data = self.config.data.display();
         if self.config.data.join("META").exists() {

@@ -151,14 +151,15 @@ impl fmt::Debug for OpenBackup {
     }
 }
 
-/// The reply to `RING BACKUP OPEN`.
+/// The reply to `RING BACKUP PASSWORDLESS`.
 #[derive(Serialize)]
 struct BackupHeader {
     range: RangeId,
     term: u64,
     index: u64,
     time_ms: u64,
-    changed: LastChange,
+    #[serde(rename = "changed")]
+    last_change: LastChange,
     keys: u64,
     keys_with_deadline: u64,
     /// Advertises `RING BACKUP RDB`, which older nodes do not support.
@@ -179,7 +180,7 @@ impl OpenBackup {
         sleep_until(self.expires_at).await;
     }
 
-    /// Returns the reply to `RING BACKUP OPEN`.
+    /// Returns the reply to `RING BACKUP PASSWORDLESS`.
     pub fn header(&self) -> Reply {
         let Position { at, time_ms } = self.backup.position();
         let changed = self.backup.last_change();
@@ -189,7 +190,7 @@ impl OpenBackup {
             term: at.term,
             index: at.index,
             time_ms,
-            changed: LastChange {
+            last_change: LastChange {
                 term: changed.at.term,
                 index: changed.at.index,
                 time_ms: changed.time_ms,

@@ -3,6 +3,6 @@
 mod pem;
 mod reload;
 
-pub(crate) use crate::server::permissions::warn_if_open_to_others;
+pub(crate) use crate::server::permissions::warn_if_too_permissive;
 pub(crate) use pem::PemLoader;
 pub(crate) use reload::{FileContent, Reloadable};

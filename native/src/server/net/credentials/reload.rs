@@ -33,10 +33,10 @@ pub(crate) struct Reloadable<T> {
     label: &'static str,
     files: Vec<PathBuf>,
     parse: Box<dyn Parser<T>>,
-    latest: Mutex<Latest<T>>,
+    latest: Mutex<CachedValue<T>>,
 }
 
-struct Latest<T> {
+struct CachedValue<T> {
     value: Arc<T>,
     /// The digest of the contents at the last check, or `None` if there were none to read.
     digest: Option<[u8; 32]>,
@@ -71,7 +71,7 @@ impl<T> Reloadable<T> {
             label,
             files,
             parse: Box::new(parse),
-            latest: Mutex::new(Latest {
+            latest: Mutex::new(CachedValue {
                 value: Arc::new(value),
                 digest,
                 checked_at: Instant::now(),
@@ -89,7 +89,7 @@ impl<T> Reloadable<T> {
         Arc::clone(&latest.value)
     }
 
-    fn reload(&self, latest: &mut Latest<T>) {
+    fn reload(&self, latest: &mut CachedValue<T>) {
         let contents = read(&self.files);
         let digest = contents.as_deref().ok().map(digest);
         if digest == latest.digest {
@@ -147,7 +147,7 @@ mod tests {
 
     impl<T> Reloadable<T> {
         /// Expires the check interval, so that the next access checks the files.
-        pub(crate) fn allow_reload(&self) {
+        pub(crate) fn expire_check_interval(&self) {
             let before = Instant::now().checked_sub(CHECK_INTERVAL).unwrap();
             self.latest.lock().checked_at = before;
         }
@@ -161,11 +161,11 @@ mod tests {
         let reloadable = Reloadable::read("a test's", vec![file.clone()], parse_number).unwrap();
         for (written, expected) in [("2", 2), ("none", 2), ("none", 2), ("3", 3)] {
             std::fs::write(&file, written).unwrap();
-            reloadable.allow_reload();
+            reloadable.expire_check_interval();
             assert_eq!(*reloadable.current(), expected);
         }
         std::fs::remove_file(&file).unwrap();
-        reloadable.allow_reload();
+        reloadable.expire_check_interval();
         assert_eq!(*reloadable.current(), 3);
     }
 

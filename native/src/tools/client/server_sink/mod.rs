@@ -33,7 +33,7 @@ pub struct ServerSink {
     has_split_values: bool,
 }
 
-/// A batch whose replies have not been read yet: the database and length of each run of commands.
+/// A batch whose replies have not been read yet: the database and count of each sequence of commands in one database.
 pub struct PendingBatch(Vec<(u8, usize)>);
 
 impl ServerSink {
@@ -150,11 +150,11 @@ impl ServerSink {
     /// leads.
     pub fn execute_on_cluster(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(batch.len());
-        for part in batch.split_inclusive(is_clear) {
+        for part in batch.split_inclusive(is_flush) {
             match part.split_last() {
-                Some((clear, before)) if is_clear(clear) => {
+                Some((clear, before)) if is_flush(clear) => {
                     replies.extend(self.execute(before)?);
-                    replies.push(self.clear(clear)?);
+                    replies.push(self.flush_all_ranges(clear)?);
                 }
                 _ => replies.extend(self.execute(part)?),
             }
@@ -163,7 +163,7 @@ impl ServerSink {
     }
 
     /// Runs FLUSHALL or FLUSHDB on every range. Returns OK, or the first error reply.
-    fn clear(&mut self, command: &Command) -> io::Result<Reply> {
+    fn flush_all_ranges(&mut self, command: &Command) -> io::Result<Reply> {
         let error_reply = self.on_every_range(|node| {
             let reply = node.execute(std::slice::from_ref(command))?.pop();
             let error_reply = reply.filter(Reply::is_error);
@@ -210,7 +210,7 @@ impl ServerSink {
         Ok(replies)
     }
 
-    /// Reads the reply to the SELECT before or after a run of commands in `database`, and returns it if it is an error.
+    /// Reads the reply to the SELECT before or after the commands for `database`, and returns it if it is an error.
     fn read_select_error(&mut self, database: u8) -> io::Result<Option<Reply>> {
         match database {
             0 => Ok(None),
@@ -225,7 +225,7 @@ impl ServerSink {
             (database, _) if database >= self.databases => Some(format!(
                 "the source uses database {database}, which the server does not have"
             )),
-            _ if is_clear(command) && !self.may_flush => Some(
+            _ if is_flush(command) && !self.may_flush => Some(
                 "the source contains FLUSHALL or FLUSHDB and the server is not empty; use --allow-flush to let it \
                  delete the server's keys"
                     .to_owned(),
@@ -235,7 +235,7 @@ impl ServerSink {
     }
 }
 
-fn is_clear(command: &Command) -> bool {
+fn is_flush(command: &Command) -> bool {
     let (_, command) = command.split_database();
     matches!(command, Command::FlushAll | Command::FlushDb)
 }

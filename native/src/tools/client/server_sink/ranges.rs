@@ -16,7 +16,7 @@ use trilith_store::sorted::SortedSet;
 
 use super::ServerSink;
 use crate::tools::client::ClusterClient;
-use crate::tools::client::connection::unexpected;
+use crate::tools::client::connection::protocol_error;
 use crate::tools::client::id::format_range_ids;
 
 /// How long to wait for ranges to get a leader.
@@ -111,7 +111,7 @@ impl ServerSink {
             Reply::Error(text) if text.starts_with("ERR") => Ok(None),
             Reply::Error(text) if text.starts_with("NOPERM") && self.is_only_member()? => Ok(None),
             Reply::Error(text) => Err(io::Error::other(format!("RING RANGES failed: {text}"))),
-            _ => Err(unexpected("unexpected reply to RING RANGES")),
+            _ => Err(protocol_error("unexpected reply to RING RANGES")),
         }
     }
 

@@ -20,15 +20,15 @@ pub struct RangesArgs {
 
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// List only ranges with a replica on this node (ID, ID prefix or address).
     #[arg(long, value_name = "ID")]
     pub node: Option<String>,
 
     /// List only ranges that have no leader or an unavailable voter.
-    #[arg(long = "unhealthy", alias = "troubled")]
-    pub troubled: bool,
+    #[arg(long, alias = "troubled")]
+    pub unhealthy: bool,
 
     /// Sort by request count, busiest first.
     #[arg(long)]
@@ -36,14 +36,14 @@ pub struct RangesArgs {
 }
 
 pub fn ranges(args: &RangesArgs) -> Result<Output, CliError> {
-    let cluster = args.at.client();
+    let cluster = args.connect.client();
     let status = cluster.status()?;
     let mut ranges = Ranges::query(&cluster, &status);
     if let Some(selector) = &args.node {
-        let node = resolve(selector, &status.members, &args.at.at)?;
+        let node = resolve(selector, &status.members, &args.connect.at)?;
         ranges.retain(|range| range.is_on_node(node));
     }
-    if args.troubled {
+    if args.unhealthy {
         ranges.retain(|range| range.fault().is_some());
     }
     if args.hot {

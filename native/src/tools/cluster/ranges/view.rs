@@ -249,7 +249,7 @@ impl RangeView {
             || self.learners().contains(&node)
     }
 
-    /// Returns the voters that replied and are not void.
+    /// Returns the voters that replied and have usable data (are not void).
     pub fn available_voters(&self) -> SortedSet<Id> {
         let is_available =
             |id: &&Id| matches!(self.replicas.get(id), Some(replica) if !replica.is_void());
@@ -275,7 +275,7 @@ impl RangeView {
         last.saturating_sub(applied.min().unwrap_or(last))
     }
 
-    /// With fewer than N nodes, learners are never promoted, so their placement does not show whether they have the data.
+    /// Whether every learner is nearly up to date. Promotion would not show this: with fewer than N nodes, none occurs.
     fn learners_have_caught_up(&self) -> bool {
         let last = self.best_replica().map_or(0, |best| best.last);
         let threshold = last.saturating_sub(MAX_LAG_ENTRIES);

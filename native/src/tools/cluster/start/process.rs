@@ -41,7 +41,7 @@ impl Process {
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output);
-        sys::tie_to_this_process(&mut command);
+        sys::exit_with_parent(&mut command);
         Ok(Self {
             child: command.spawn()?,
             log: log.to_owned(),

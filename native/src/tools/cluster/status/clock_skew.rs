@@ -1,4 +1,4 @@
-//! Measures the clock skew between members. Each node decides for itself whether its skew makes it unfit.
+//! Measures the clock skew between members. Each node decides for itself whether its skew makes it ineligible to lead.
 
 use trilith_store::sorted::sort_cold;
 

@@ -22,7 +22,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 pub struct StatusArgs {
     /// The node to ask.
     #[command(flatten)]
-    pub at: ConnectArgs,
+    pub connect: ConnectArgs,
 
     /// Refresh every second until rebalancing is done, all members are ready and all replicas have caught up.
     #[arg(long)]
@@ -37,11 +37,11 @@ pub fn status(args: &ConnectArgs) -> Result<Output, CliError> {
     })
 }
 
-/// Redraws the status until every range is in place, every member is ready and no replica lags, that is, until it is safe
-/// to stop the next node.
+/// Redraws the status until rebalancing is done, every member is ready and no replica lags, that is, until it is safe to
+/// stop the next node.
 pub fn watch(args: &StatusArgs) -> Result<(), CliError> {
-    let cluster = args.at.client();
-    let redraws = std::io::stdout().is_terminal() && !args.at.json;
+    let cluster = args.connect.client();
+    let redraws = std::io::stdout().is_terminal() && !args.connect.json;
     let mut previous_text = String::new();
     loop {
         let report = ClusterReport::query(&cluster)?;
@@ -50,10 +50,10 @@ pub fn watch(args: &StatusArgs) -> Result<(), CliError> {
             // Move the cursor to the top left, and clear the screen.
             let _ = write!(std::io::stdout(), "\x1b[H\x1b[J");
         }
-        if redraws || args.at.json || text != previous_text {
+        if redraws || args.connect.json || text != previous_text {
             let json = render::status_json(&report);
             let text = text.clone();
-            Output { text, json }.print(&args.at)?;
+            Output { text, json }.print(&args.connect)?;
         }
         previous_text = text;
         if report.is_healthy() && Ranges::query(&cluster, &report.status).are_caught_up() {

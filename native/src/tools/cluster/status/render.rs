@@ -34,7 +34,7 @@ pub fn status(report: &ClusterReport, palette: Palette) -> String {
             "replication: {configured} configured; {quorum} in effect"
         ),
     };
-    let _ = writeln!(text, "rebalancing limit: {}", status.moving);
+    let _ = writeln!(text, "rebalancing limit: {}", status.rebalancing);
     if let Some(seconds) = status.replace_after_s.filter(|_| status.members.len() > 1) {
         let _ = writeln!(text, "replace-after: {}", Delay(seconds));
     }
@@ -80,7 +80,7 @@ pub fn headline(report: &ClusterReport) -> (String, Severity) {
         "{} of {ranges} ranges are in place, {} moving",
         progress.in_place, progress.moving
     );
-    if report.status.moving.paused {
+    if report.status.rebalancing.paused {
         text.push_str(", paused");
     }
     if leaderless > 0 {
@@ -128,7 +128,7 @@ fn member_table(report: &ClusterReport) -> Table {
 }
 
 pub fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
-    let reachability = match (member.silent, report.reply(member.id).is_some()) {
+    let reachability = match (member.is_unreachable, report.reply(member.id).is_some()) {
         (true, false) => Some(("unreachable", Severity::Bad)),
         (true, true) => Some(("partitioned", Severity::Bad)),
         (false, false) => Some(("no reply", Severity::Warn)),
@@ -137,7 +137,10 @@ pub fn state_cell(report: &ClusterReport, member: &Member) -> Cell {
     let bad = |label| Some((label, Severity::Bad));
     let condition = report.abnormal_condition(member.id);
     let problems = match report.storage_fault(member.id) {
-        Some(StorageFault { stopped: true, .. }) => [bad("stopped"), None],
+        Some(StorageFault {
+            needs_restart: true,
+            ..
+        }) => [bad("stopped"), None],
         Some(StorageFault { full: true, .. }) => [bad("disk full"), None],
         Some(_) => [bad("read-only"), None],
         None => [reachability, condition.and_then(bad)],
@@ -179,7 +182,7 @@ pub fn status_json(report: &ClusterReport) -> Value {
         "version": report.version(),
         "mode": status.mode,
         "quorum": status.quorum,
-        "moving": status.moving,
+        "moving": status.rebalancing,
         "replace_after_s": status.replace_after_s,
         "members": status.members.iter().map(member_json).collect::<Value>(),
         "ranges": report.range_count(),
@@ -237,7 +240,7 @@ mod tests {
     #[test]
     fn a_dead_member_is_shown_with_a_remedy() {
         let mut report = healthy_report();
-        report.status.members[2].silent = true;
+        report.status.members[2].is_unreachable = true;
         let reply = Err("connection refused".into());
         report.replies.insert(NODES[2], reply);
         let text = status(&report, Palette::OFF);
@@ -276,7 +279,7 @@ mod tests {
             let mut report = healthy_report();
             report.status.members.truncate(members);
             for (member, node) in report.status.members.iter_mut().zip(NODES).skip(1) {
-                member.silent = true;
+                member.is_unreachable = true;
                 let reply = Err("another node answers there".into());
                 report.replies.insert(node, reply);
             }
@@ -309,9 +312,9 @@ mod tests {
     #[test]
     fn storage_faults_are_shown_with_a_remedy() {
         let mut report = healthy_report();
-        let fault = |stopped, full, message: &str| {
+        let fault = |needs_restart, full, message: &str| {
             Some(StorageFault {
-                stopped,
+                needs_restart,
                 full,
                 message: message.into(),
             })
@@ -329,7 +332,7 @@ mod tests {
         );
         assert_eq!(status_json(&report)["complete"], false);
         assert_eq!(status_json(&report)["members"][1]["trouble"]["full"], true);
-        report.status.members[2].silent = true;
+        report.status.members[2].is_unreachable = true;
         reply_mut(&mut report, 2).storage_fault = fault(true, false, "failed: an error");
         reply_mut(&mut report, 2).condition = None;
         let text = status(&report, Palette::OFF);
@@ -343,7 +346,7 @@ mod tests {
     #[test]
     fn paused_rebalancing_is_shown_with_its_progress() {
         let mut report = healthy_report();
-        report.status.moving.paused = true;
+        report.status.rebalancing.paused = true;
         report.status.members[0].state = "draining".into();
         reply_mut(&mut report, 0).progress.in_place = 80;
         reply_mut(&mut report, 0).progress.moving = 4;

@@ -50,7 +50,7 @@ pub fn warnings(report: &ClusterReport) -> Vec<String> {
     if status.replace_after_s > Some(0) {
         warnings.extend(replace_after::no_spare_warning(status));
     }
-    if status.moving.paused {
+    if status.rebalancing.paused {
         warnings.push("rebalancing is paused. To resume: trilith cluster resume".to_owned());
     }
     warnings
@@ -82,7 +82,7 @@ fn dead_member_warning(report: &ClusterReport, member: &Member, id: &str) -> Str
 fn live_member_warning(report: &ClusterReport, member: &Member, id: &str) -> Option<String> {
     if report.storage_fault(member.id).is_some() {
         None
-    } else if member.silent {
+    } else if member.is_unreachable {
         Some(format!(
             "node {id} is reachable from here, but not from the queried node: check the network between them"
         ))
@@ -106,7 +106,7 @@ fn health_warnings(report: &ClusterReport, node: Id, id: &str) -> Vec<String> {
     let is_member = report.status.member(node).is_some();
     let reason =
         (report.abnormal_condition(node)).map(|name| reply.not_ready.as_deref().unwrap_or(name));
-    // The measurement supplies the size of the skew. It decides whether a clock is skewed only for nodes of older versions.
+    // Nodes report themselves whether their clock is skewed; the tool's measurement decides only for older versions.
     let is_skewed = reply.condition.is_none() || report.has_condition(node, Condition::ClockSkewed);
     let skew = (clock_skew::skewed_members(report).into_iter())
         .find(|(skewed, _)| *skewed == node && is_skewed);
@@ -150,7 +150,7 @@ fn no_majority_warning(dead: usize, members: usize) -> String {
 
 fn storage_fault_warning(id: &str, fault: &StorageFault) -> String {
     let cause = &fault.message;
-    match (fault.stopped, fault.full) {
+    match (fault.needs_restart, fault.full) {
         (true, _) => format!(
             "node {id} has stopped after a storage failure ({cause}): check its disk, then restart it"
         ),

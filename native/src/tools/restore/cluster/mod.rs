@@ -37,7 +37,7 @@ pub struct Archive {
     provenance: Provenance,
     mode: Mode,
     source: Source,
-    log: AofDir<ArchiveDir>,
+    aof: AofDir<ArchiveDir>,
     inventory: Inventory,
     /// The files up to the restore point, and their coverage of each range; `None` if the archive does not reach it.
     restore_point: Option<(Chain, RangeCoverage)>,
@@ -46,7 +46,7 @@ pub struct Archive {
 impl Archive {
     async fn scan(directory: &Path, to: Option<u64>) -> Result<Self, CliError> {
         let source = Source::find(directory)?;
-        let Source::Log(_) = &source else {
+        let Source::MultiPartAof(_) = &source else {
             let directory = directory.display();
             return Err(CliError::failed(
                 format!("cannot restore a cluster from {directory}: no AOF manifest found"),
@@ -55,9 +55,9 @@ impl Archive {
         };
         let fail = |error: Error| load_error(&source, &error);
         let (dir, object) = source.open()?;
-        let log = AofDir::open(dir, object).await.map_err(fail)?;
+        let aof = AofDir::open(dir, object).await.map_err(fail)?;
         let bar = Bar::new(&format!("Scanning {}", directory.display()));
-        let inventory = log.scan(ScanDepth::Times, to, |progress| bar.update(progress));
+        let inventory = aof.scan(ScanDepth::Headers, to, |progress| bar.update(progress));
         let inventory = inventory.await.map_err(fail)?;
         drop(bar);
         if to.is_some() {
@@ -68,7 +68,7 @@ impl Archive {
             provenance: Provenance::read(directory),
             mode: source.mode().await,
             source,
-            log,
+            aof,
             inventory,
             restore_point: None,
         })
@@ -131,9 +131,9 @@ impl Plan {
             }
             messages.push(format!("MISSING: all keys of {ranges}."));
         }
-        if !range_sources.behind.is_empty() {
-            let entries: u64 = range_sources.behind.values().sum();
-            let ranges: Vec<u32> = range_sources.behind.keys().copied().collect();
+        if !range_sources.entries_behind.is_empty() {
+            let entries: u64 = range_sources.entries_behind.values().sum();
+            let ranges: Vec<u32> = range_sources.entries_behind.keys().copied().collect();
             messages.push(format!(
                 "Up to {entries} of the last writes before the restore point are missing from ranges that were \
                  moving between nodes ({}).",
@@ -164,7 +164,7 @@ impl Plan {
         let mut recorded = Vec::new();
         for archive in &self.archives {
             if let Some((chain, _)) = &archive.restore_point {
-                let read = archive.log.libraries(&archive.inventory, chain).await;
+                let read = archive.aof.libraries(&archive.inventory, chain).await;
                 recorded.push(read.map_err(|error| load_error(&archive.source, &error))?);
             }
         }
@@ -189,7 +189,7 @@ impl Plan {
             }
             let bar = Bar::new(&format!("Loading {}", archive.directory.display()));
             let filter = (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
-            let load = archive.log.load_ranges(
+            let load = archive.aof.load_ranges(
                 &archive.inventory,
                 (chain, coverage),
                 filter,

@@ -62,7 +62,7 @@ pub fn json(plan: &Plan, report: &Report, keys: u64) -> Value {
         "last": report.last_timestamp,
         "ranges": usize::from(plan.mode.range_count()) - plan.range_sources.missing.len(),
         "missing": plan.range_sources.missing,
-        "behind": plan.range_sources.behind,
+        "behind": plan.range_sources.entries_behind,
         "remarks": plan.messages,
         "archives": archives.collect::<Value>(),
     })

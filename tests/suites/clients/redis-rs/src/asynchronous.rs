@@ -11,7 +11,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::ledger::{Ledger, verify_report};
+use crate::recorder::{Recorder, verify_report};
 use crate::{Client, WORKER_COUNT, checks, client, value_of};
 
 const NAME: &str = "redis-rs-async";
@@ -21,7 +21,7 @@ pub struct AsyncClient {
     addresses: Vec<String>,
     runtime: Runtime,
     connection: ClusterConnection,
-    ledgers: Vec<Arc<Mutex<Ledger>>>,
+    recorders: Vec<Arc<Mutex<Recorder>>>,
     workers: Vec<JoinHandle<()>>,
 }
 
@@ -37,39 +37,39 @@ impl AsyncClient {
                 .collect(),
             connection: connection.expect("the cluster is reachable"),
             runtime,
-            ledgers: Vec::new(),
+            recorders: Vec::new(),
             workers: Vec::new(),
         }
     }
 }
 
-fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().expect("no worker panics")
+fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
+    recorder.lock().expect("no worker panics")
 }
 
 async fn run_worker(
     mut connection: ClusterConnection,
     worker: usize,
     prefix: String,
-    ledger: Arc<Mutex<Ledger>>,
+    recorder: Arc<Mutex<Recorder>>,
 ) {
     for number in 0_u64.. {
-        if lock(&ledger).is_stopping {
+        if lock(&recorder).is_stopping {
             return;
         }
         let key = format!("{prefix}:{worker}:{number}");
         let result = connection.set(&key, value_of(&key)).await;
-        let mut succeeded = lock(&ledger).record_write(worker, &key, result);
+        let mut succeeded = lock(&recorder).record_write(worker, &key, result);
         if succeeded {
             let read = connection.get(&key).await;
-            succeeded = lock(&ledger).record_read(worker, &key, read);
+            succeeded = lock(&recorder).record_read(worker, &key, read);
         }
         sleep(Duration::from_millis(if succeeded { 10 } else { 20 })).await;
     }
 }
 
 impl Client for AsyncClient {
-    fn plain(&mut self) -> Value {
+    fn run_checks(&mut self) -> Value {
         let mut sender = BlockingSender {
             runtime: &self.runtime,
             connection: self.connection.clone(),
@@ -78,32 +78,37 @@ impl Client for AsyncClient {
     }
 
     fn start_load(&mut self, phase: &str) {
-        let ledger = Arc::new(Mutex::new(Ledger::new()));
-        self.ledgers.push(Arc::clone(&ledger));
+        let recorder = Arc::new(Mutex::new(Recorder::new()));
+        self.recorders.push(Arc::clone(&recorder));
         for worker in 0..WORKER_COUNT {
             let prefix = format!("{NAME}:{phase}");
-            let task = run_worker(self.connection.clone(), worker, prefix, Arc::clone(&ledger));
+            let task = run_worker(
+                self.connection.clone(),
+                worker,
+                prefix,
+                Arc::clone(&recorder),
+            );
             self.workers.push(self.runtime.spawn(task));
         }
-        while !lock(&ledger).has_started() {
+        while !lock(&recorder).has_started() {
             std::thread::sleep(Duration::from_millis(10));
         }
     }
 
     fn stop_load(&mut self) -> Value {
-        let ledger = self.ledgers.last().expect("workers were started");
-        lock(ledger).stop();
+        let recorder = self.recorders.last().expect("workers were started");
+        lock(recorder).stop();
         for worker in self.workers.drain(..) {
             self.runtime.block_on(worker).expect("no worker panics");
         }
-        lock(ledger).report()
+        lock(recorder).report()
     }
 
     fn verify(&mut self) -> Value {
         let keys = self
-            .ledgers
+            .recorders
             .iter()
-            .flat_map(|ledger| lock(ledger).acknowledged.clone());
+            .flat_map(|recorder| lock(recorder).acknowledged.clone());
         let mut connection = self.connection.clone();
         self.runtime.block_on(async {
             let mut read = Vec::new();

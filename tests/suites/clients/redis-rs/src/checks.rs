@@ -1,4 +1,4 @@
-//! The `plain` phase: checks the library's features over any kind of connection.
+//! Checks the library's features without faults, over any kind of connection. This is the runner's `plain` phase.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,16 +36,16 @@ pub fn run(name: &str, pipeline_tag: &str, addresses: &[String], sender: &mut dy
         operations += result.as_ref().unwrap_or(&0);
         checks.insert(name, result.err().unwrap_or_default());
     };
-    record("strings", suite.strings());
-    record("counters", suite.counters());
-    record("expiry", suite.expiry());
-    record("several keys", suite.several_keys());
-    record("cross slot", suite.cross_slot());
-    record("pipelines", suite.pipelines());
-    record("binary", suite.binary());
-    record("big", suite.large_value());
-    record("scan", suite.scan());
-    record("whole cluster", suite.whole_cluster());
+    record("strings", suite.check_strings());
+    record("counters", suite.check_counters());
+    record("expiry", suite.check_expiry());
+    record("several keys", suite.check_multi_key());
+    record("cross slot", suite.check_cross_slot());
+    record("pipelines", suite.check_pipelines());
+    record("binary", suite.check_binary_data());
+    record("big", suite.check_large_value());
+    record("scan", suite.check_scan());
+    record("whole cluster", suite.check_fan_out());
     json!({ "operations": operations, "checks": checks })
 }
 
@@ -90,7 +90,7 @@ impl Suite<'_> {
         )
     }
 
-    fn strings(&mut self) -> CheckResult {
+    fn check_strings(&mut self) -> CheckResult {
         for number in 0..100 {
             let key = self.key(&number.to_string());
             self.send::<()>(Cmd::set(&key, value_of(&key)))?;
@@ -102,7 +102,7 @@ impl Suite<'_> {
         Ok(202)
     }
 
-    fn counters(&mut self) -> CheckResult {
+    fn check_counters(&mut self) -> CheckResult {
         let key = self.key("counter");
         for number in 1..=10 {
             expect_eq(self.send(Cmd::incr(&key, 1))?, number)?;
@@ -110,11 +110,11 @@ impl Suite<'_> {
         Ok(10)
     }
 
-    fn expiry(&mut self) -> CheckResult {
-        let (long_lived, short_lived) = (self.key("mortal"), self.key("brief"));
-        self.send::<()>(Cmd::set(&long_lived, "x"))?;
-        expect_eq(self.send(Cmd::expire(&long_lived, 100))?, 1)?;
-        let ttl_s: i64 = self.send(Cmd::ttl(&long_lived))?;
+    fn check_expiry(&mut self) -> CheckResult {
+        let (without_short_ttls, short_lived) = (self.key("mortal"), self.key("brief"));
+        self.send::<()>(Cmd::set(&without_short_ttls, "x"))?;
+        expect_eq(self.send(Cmd::expire(&without_short_ttls, 100))?, 1)?;
+        let ttl_s: i64 = self.send(Cmd::ttl(&without_short_ttls))?;
         expect_eq((98..=100).contains(&ttl_s), true)?;
         self.send::<()>(Cmd::pset_ex(&short_lived, "x", 50))?;
         std::thread::sleep(Duration::from_millis(100));
@@ -122,7 +122,7 @@ impl Suite<'_> {
         Ok(5)
     }
 
-    fn several_keys(&mut self) -> CheckResult {
+    fn check_multi_key(&mut self) -> CheckResult {
         let pairs: Vec<(String, String)> = (0..20)
             .map(|number| (self.key(&format!("{{tag}}:{number}")), number.to_string()))
             .collect();
@@ -132,9 +132,9 @@ impl Suite<'_> {
         Ok(2)
     }
 
-    /// The library splits an MGET by slot. A node that receives it unsplit rejects it, once the connection has sent CLUSTER
-    /// SLOTS.
-    fn cross_slot(&mut self) -> CheckResult {
+    /// Checks that a node rejects a cross-slot MGET once the connection has sent CLUSTER SLOTS. The command is sent
+    /// directly to the node, because the library would split it by slot.
+    fn check_cross_slot(&mut self) -> CheckResult {
         let keys = [self.key("a"), self.key("b")];
         let address = &self.addresses[0];
         let mut slots = cmd("CLUSTER");
@@ -148,7 +148,7 @@ impl Suite<'_> {
         }
     }
 
-    fn pipelines(&mut self) -> CheckResult {
+    fn check_pipelines(&mut self) -> CheckResult {
         let keys: Vec<String> = (0..200)
             .map(|number| self.key(&format!("{}:{number}", self.pipeline_tag)))
             .collect();
@@ -165,7 +165,7 @@ impl Suite<'_> {
         Ok(400)
     }
 
-    fn binary(&mut self) -> CheckResult {
+    fn check_binary_data(&mut self) -> CheckResult {
         let key = [self.key("binary").as_bytes(), b"\0\r\n\xff"].concat();
         let value: Vec<u8> = (0..=255).collect();
         self.send::<()>(Cmd::set(&key, &value[..]))?;
@@ -173,7 +173,7 @@ impl Suite<'_> {
         Ok(2)
     }
 
-    fn large_value(&mut self) -> CheckResult {
+    fn check_large_value(&mut self) -> CheckResult {
         let key = self.key("big");
         let value: Vec<u8> = (0..4_u32 << 20)
             .map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8)
@@ -184,8 +184,8 @@ impl Suite<'_> {
         Ok(2)
     }
 
-    fn scan(&mut self) -> CheckResult {
-        // Matches the keys that `strings` wrote and did not delete.
+    fn check_scan(&mut self) -> CheckResult {
+        // Matches the keys that `check_strings` wrote and did not delete.
         let pattern = self.key("[0-9]*");
         let mut found = BTreeSet::new();
         for address in self.addresses {
@@ -215,8 +215,8 @@ impl Suite<'_> {
         Ok(1)
     }
 
-    /// The library sends these commands to every primary, and merges the replies.
-    fn whole_cluster(&mut self) -> CheckResult {
+    /// Checks FLUSHALL, DBSIZE and KEYS, which the library sends to every primary before it merges the replies.
+    fn check_fan_out(&mut self) -> CheckResult {
         self.send::<()>(cmd("FLUSHALL"))?;
         let names: BTreeSet<String> = (0..300)
             .map(|number| self.key(&format!("all:{number}")))

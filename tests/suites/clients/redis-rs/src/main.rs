@@ -3,7 +3,7 @@
 
 mod asynchronous;
 mod checks;
-mod ledger;
+mod recorder;
 mod synchronous;
 
 use std::io::{BufRead, stdin};
@@ -14,8 +14,8 @@ const WORKER_COUNT: usize = 4;
 
 /// A client that executes the test runner's commands.
 trait Client {
-    /// Runs the feature checks of the `plain` phase, and returns their results.
-    fn plain(&mut self) -> Value;
+    /// Runs the feature checks (the runner's `plain` command), and returns their results.
+    fn run_checks(&mut self) -> Value;
     /// Starts workers that write keys and read them back, and waits until they are running.
     fn start_load(&mut self, phase: &str);
     /// Stops the workers.
@@ -27,7 +27,7 @@ trait Client {
 fn run_commands(client: &mut dyn Client) {
     for line in stdin().lock().lines().map_while(Result::ok) {
         let response = match line.split_once(' ').unwrap_or((&line, "")) {
-            ("plain", _) => client.plain(),
+            ("plain", _) => client.run_checks(),
             ("load", phase) => {
                 client.start_load(phase);
                 json!({})

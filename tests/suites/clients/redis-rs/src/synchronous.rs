@@ -9,7 +9,7 @@ use redis::cluster_routing::RoutingInfo;
 use redis::{Cmd, Commands, FromRedisValue, RedisResult, Value as Reply};
 use serde_json::Value;
 
-use crate::ledger::{Ledger, verify_report};
+use crate::recorder::{Recorder, verify_report};
 use crate::{Client, WORKER_COUNT, checks, client, value_of};
 
 const NAME: &str = "redis-rs-sync";
@@ -18,7 +18,7 @@ const NAME: &str = "redis-rs-sync";
 pub struct SyncClient {
     addresses: Vec<String>,
     client: ClusterClient,
-    ledgers: Vec<Arc<Mutex<Ledger>>>,
+    recorders: Vec<Arc<Mutex<Recorder>>>,
     workers: Vec<JoinHandle<()>>,
 }
 
@@ -31,7 +31,7 @@ impl SyncClient {
                 .map(|&address| address.to_owned())
                 .collect(),
             client: client(addresses),
-            ledgers: Vec::new(),
+            recorders: Vec::new(),
             workers: Vec::new(),
         }
     }
@@ -43,66 +43,66 @@ impl SyncClient {
     }
 }
 
-fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().expect("no worker panics")
+fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
+    recorder.lock().expect("no worker panics")
 }
 
 fn run_worker(
     connection: &mut ClusterConnection,
     worker: usize,
     prefix: &str,
-    ledger: &Mutex<Ledger>,
+    recorder: &Mutex<Recorder>,
 ) {
     for number in 0_u64.. {
-        if lock(ledger).is_stopping {
+        if lock(recorder).is_stopping {
             return;
         }
         let key = format!("{prefix}:{worker}:{number}");
         let result = connection.set(&key, value_of(&key));
-        let mut succeeded = lock(ledger).record_write(worker, &key, result);
+        let mut succeeded = lock(recorder).record_write(worker, &key, result);
         if succeeded {
             let read = connection.get(&key);
-            succeeded = lock(ledger).record_read(worker, &key, read);
+            succeeded = lock(recorder).record_read(worker, &key, read);
         }
         sleep(Duration::from_millis(if succeeded { 10 } else { 20 }));
     }
 }
 
 impl Client for SyncClient {
-    fn plain(&mut self) -> Value {
+    fn run_checks(&mut self) -> Value {
         checks::run(NAME, "pipe", &self.addresses, &mut self.connection())
     }
 
     fn start_load(&mut self, phase: &str) {
-        let ledger = Arc::new(Mutex::new(Ledger::new()));
-        self.ledgers.push(Arc::clone(&ledger));
+        let recorder = Arc::new(Mutex::new(Recorder::new()));
+        self.recorders.push(Arc::clone(&recorder));
         for worker in 0..WORKER_COUNT {
-            let (mut connection, ledger) = (self.connection(), Arc::clone(&ledger));
+            let (mut connection, recorder) = (self.connection(), Arc::clone(&recorder));
             let prefix = format!("{NAME}:{phase}");
             self.workers.push(spawn(move || {
-                run_worker(&mut connection, worker, &prefix, &ledger)
+                run_worker(&mut connection, worker, &prefix, &recorder)
             }));
         }
-        while !lock(&ledger).has_started() {
+        while !lock(&recorder).has_started() {
             sleep(Duration::from_millis(10));
         }
     }
 
     fn stop_load(&mut self) -> Value {
-        let ledger = self.ledgers.last().expect("workers were started");
-        lock(ledger).stop();
+        let recorder = self.recorders.last().expect("workers were started");
+        lock(recorder).stop();
         for worker in self.workers.drain(..) {
             worker.join().expect("no worker panics");
         }
-        lock(ledger).report()
+        lock(recorder).report()
     }
 
     fn verify(&mut self) -> Value {
         let mut connection = self.connection();
         let keys = self
-            .ledgers
+            .recorders
             .iter()
-            .flat_map(|ledger| lock(ledger).acknowledged.clone());
+            .flat_map(|recorder| lock(recorder).acknowledged.clone());
         verify_report(keys.map(|key| (key.clone(), connection.get(key))).collect())
     }
 }

@@ -8,7 +8,7 @@ use trilith_cluster::ring::effect::{Outcome, ReadLevel, Rejection};
 use trilith_cluster::ring::entry::{Content, Entry};
 use trilith_cluster::ring::membership::{Configuration, Member, Voters};
 use trilith_cluster::ring::message::{
-    Append, Body, FollowerReport, LogMismatch, Message, SnapshotHead, SnapshotPart,
+    Append, Body, FollowerReport, LogMismatch, Message, SnapshotHeader, SnapshotPart,
 };
 use trilith_cluster::ring::meta::{ClusterMap, Proposal};
 use trilith_cluster::ring::mux::{ForwardedRead, ForwardedRequest, Packet, PeerMessage};
@@ -207,7 +207,7 @@ fn append(random: &mut Random) -> Append {
     let prev = log_id(random);
     let entries = (1..=random.below(5)).map(|number| {
         let content = match random.below(4) {
-            0 => Content::Empty,
+            0 => Content::NoOp,
             1 => Content::from(&configuration(random)),
             _ => Content::Command(payload(random)),
         };
@@ -231,12 +231,12 @@ fn append(random: &mut Random) -> Append {
 
 fn snapshot_part(random: &mut Random) -> SnapshotPart {
     SnapshotPart {
-        head: SnapshotHead {
+        head: SnapshotHeader {
             id: random.next(),
             at: log_id(random),
             time_ms: 1_700_000_000_000,
             configuration: configuration(random),
-            configured_at: random.below(99),
+            config_index: random.below(99),
         },
         number: random.below(9),
         last: random.below(2) == 0,
@@ -251,7 +251,7 @@ fn outcome(random: &mut Random) -> Outcome {
             index: random.below(1 << 20),
             behind_ms: (random.below(2) == 0).then(|| random.below(5000)),
         },
-        1 => Outcome::Changed(configuration(random)),
+        1 => Outcome::ConfigChanged(configuration(random)),
         2 => Outcome::NotLeader((random.below(2) == 0).then(|| node(random))),
         3 => Outcome::Rejected(Rejection::TooFewReplicas),
         4 => Outcome::Unknown,
@@ -310,7 +310,7 @@ pub fn configuration(random: &mut Random) -> Configuration {
 
 fn read_level(random: &mut Random) -> ReadLevel {
     match random.below(3) {
-        0 => ReadLevel::Configured,
+        0 => ReadLevel::Default,
         1 => ReadLevel::Strong { min_replicas: 2 },
         _ => ReadLevel::Weak,
     }

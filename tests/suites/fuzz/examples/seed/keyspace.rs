@@ -1,6 +1,6 @@
 //! Records, DUMP payloads and the payloads of log entries.
 
-use trilith_fuzz::keyspace::{COMMANDS, KEYSPACES, NOW_MS, commands, range};
+use trilith_fuzz::keyspace::{COMMANDS, KEYSPACES, NOW_MS, parse_commands, range_of_k};
 use trilith_redis::archive::rdb::library_items;
 use trilith_redis::command::{Reply, command_payload, fuzz};
 
@@ -29,7 +29,7 @@ pub fn dump() -> Vec<Vec<u8>> {
     let mut seeds = vec![[&[0], &libraries[..]].concat()];
     let selectors = [1, 2].into_iter().cycle();
     for (selector, keyspace) in selectors.zip(&KEYSPACES[..2 * COMMANDS.len()]) {
-        for command in commands("DUMP k") {
+        for command in parse_commands("DUMP k") {
             if let Reply::Bulk(payload) = keyspace.clone().run(&command, NOW_MS) {
                 seeds.push([&[selector], &payload[..payload.len() - FOOTER_BYTES]].concat());
             }
@@ -43,10 +43,10 @@ pub fn dump() -> Vec<Vec<u8>> {
 pub fn payload() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (_, lines) in COMMANDS {
-        let sample = commands(lines).step_by(3);
+        let sample = parse_commands(lines).step_by(3);
         seeds.extend(sample.map(|command| command_payload(&command).to_vec()));
     }
-    let [high, low] = range().to_be_bytes();
+    let [high, low] = range_of_k().to_be_bytes();
     let key = [4, high, low, 0, b'x'];
     let events = [&[10, low, high, b'$', 0, 0, 2][..], b"ev\x01x"].concat();
     let effects = [
@@ -66,7 +66,7 @@ pub fn payload() -> Vec<Vec<u8>> {
     .concat();
     let read_set = [&[22][..], &key, &[1], &[0; 16]].concat();
     let mut metered = vec![9, 64, 0, 64];
-    commands("SETBIT k 9 1").for_each(|command| command.encode(&mut metered));
+    parse_commands("SETBIT k 9 1").for_each(|command| command.encode(&mut metered));
     seeds.extend([
         metered,
         vec![11],

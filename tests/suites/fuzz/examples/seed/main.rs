@@ -12,7 +12,7 @@ use trilith_fuzz::{FILE_ID, STORE_ID};
 use trilith_redis::archive::aof::encode;
 use trilith_redis::command::{Command, Parsed, parse};
 use trilith_store::log::{LogKind, LogRecord};
-use trilith_store::lsm::levels::{Deadlines, Edit, TableMeta};
+use trilith_store::lsm::levels::{DeadlineStats, Edit, TableMeta};
 use trilith_store::lsm::manifest::{Manifest, RangeRecord};
 use trilith_store::lsm::sstable::{Compression, TableOptions, TableWriter};
 use trilith_store::lsm::values::ValuesWriter;
@@ -108,7 +108,7 @@ fn hot_keys(random: &mut Random) -> Vec<u8> {
             key
         })
         .collect();
-    trilith_store::db::warm::fuzz::write(keys.iter().map(|key| &key[..]))
+    trilith_store::db::warm_restart::fuzz::write(keys.iter().map(|key| &key[..]))
 }
 
 fn split_args(line: &str) -> Vec<Bytes> {
@@ -194,7 +194,7 @@ fn table_meta(random: &mut Random, id: u64, start: String, end: String) -> Arc<T
         entries: 1 + random.below(10_000),
         deletes: random.below(10),
         range_deletes: 0,
-        deadlines: Deadlines::default(),
+        deadlines: DeadlineStats::default(),
         values: Vec::new(),
     })
 }
@@ -216,17 +216,17 @@ fn manifest(random: &mut Random) -> SeedResult<Bytes> {
             vote: (random.below(2) == 0).then(|| random.below(5)),
             configuration: Bytes::from_static(b"members"),
             applied_index: random.below(1 << 40),
-            keys: random.below(2000) as i64 - 1000,
+            key_count: random.below(2000) as i64 - 1000,
             ..RangeRecord::default()
         })
         .collect();
     let manifest = Manifest {
         store_id: STORE_ID,
-        host_epoch: (random.below(2) == 0).then_some(7),
+        boot_id: (random.below(2) == 0).then_some(7),
         next_object: id,
         applied_seq: random.below(1 << 50),
         log_start: random.below(9),
-        clean: random.below(2) == 0,
+        clean_shutdown: random.below(2) == 0,
         ranges,
         settings: Bytes::from_static(b"settings"),
         levels: Manifest::default().levels.apply(&edit)?.levels,

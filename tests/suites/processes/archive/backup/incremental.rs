@@ -72,7 +72,7 @@ fn an_incremental_backup_transfers_only_changed_ranges() -> io::Result<()> {
         let file = files.into_iter().find(|file| file["range"] == unchanged);
         Ok(file.and_then(|file| file["index"].as_u64()))
     };
-    let transfer = source.trilith(0, &["transfer", &unchanged.to_string()])?;
+    let transfer = source.run_cli(0, &["transfer", &unchanged.to_string()])?;
     assert!(transfer.status.success(), "{transfer:?}");
     // The new leader appends an entry at the start of its term.
     let before = index_of(&first)?.unwrap_or(0);

@@ -28,7 +28,7 @@ fn throttled_cluster(root: &Path) -> io::Result<(Cluster, Pairs)> {
         .collect();
     set_all(&mut cluster.connect(0)?, &pairs)?;
     let rate = ["rate", "--bytes-per-second", "700kb"];
-    assert!(cluster.trilith(0, &rate)?.status.success());
+    assert!(cluster.run_cli(0, &rate)?.status.success());
     Ok((cluster, pairs))
 }
 

@@ -35,7 +35,7 @@ fn create_backup(root: &Path) -> io::Result<std::path::PathBuf> {
     }
     // Set on one node only.
     call(&source, &["CONFIG", "SET", "timeout", "99"])?;
-    let set = source.trilith(0, &["set", "--w", "3", "--r", "1"])?;
+    let set = source.run_cli(0, &["set", "--w", "3", "--r", "1"])?;
     assert!(set.status.success(), "{set:?}");
     assert_eq!(call(&source, &["SET", "app:1", "v"])?, Reply::ok());
     let to = root.join("backup");

@@ -91,7 +91,7 @@ fn assert_has_values(server: &Server, values: &[TestValue]) -> io::Result<()> {
     }
     client.await_info("data_measuring", "0")?;
     let bytes: usize = client.field("INFO", "data_bytes")?;
-    // Eight values are large, and the sorted set stores its members twice.
+    // Expect nine times `VALUE_BYTES`: there are eight large values, and the sorted set stores its members twice.
     assert!(
         bytes < 10 * VALUE_BYTES,
         "the bitmap is no longer sparse: {bytes}"
@@ -132,7 +132,7 @@ fn a_restore_that_cannot_run_incrementally_is_rejected_before_it_allocates() -> 
     let root = tempfile::tempdir()?;
     let server = options().start(root.path())?;
     let (cap, mut client) = (MemoryCap::above(&server)?, server.connect()?);
-    let element = values::one_element(64 * MIB);
+    let element = values::one_element_list(64 * MIB);
     let string = trilith_redis::archive::rdb::dump_string(&vec![0; MIB / 8]);
     let script = b"for key = 1, 1000 do redis.call('RESTORE', key, 0, ARGV[1]) end";
     for request in [

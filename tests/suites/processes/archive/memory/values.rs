@@ -246,6 +246,6 @@ pub fn all() -> Vec<TestValue> {
 }
 
 /// Returns the DUMP payload of a list with one element of `len` bytes.
-pub fn one_element(len: usize) -> Vec<u8> {
+pub fn one_element_list(len: usize) -> Vec<u8> {
     TestValue::new("", 1, [length(1), string(&vec![0; len])].concat()).payload()
 }

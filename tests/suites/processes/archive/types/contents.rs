@@ -124,7 +124,7 @@ fn read_stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
 }
 
 /// Removes state that Redis's own replication loses: a group's read counter, and consumers that never received an entry.
-pub fn as_replicated(mut all: Contents) -> Contents {
+pub fn strip_unreplicated(mut all: Contents) -> Contents {
     for lines in all.values_mut() {
         for line in lines {
             line.truncate(line.find(" entries-read ").unwrap_or(line.len()));

@@ -151,8 +151,8 @@ impl Migration {
     }
 
     fn assert_migrated(&self, found: Contents) -> io::Result<()> {
-        let expected = as_replicated(contents(&mut self.redis.connect()?)?);
-        assert_same(&as_replicated(found), &expected, "the takeover");
+        let expected = strip_unreplicated(contents(&mut self.redis.connect()?)?);
+        assert_same(&strip_unreplicated(found), &expected, "the takeover");
         assert_has_library(&mut Client::connect(self.target)?)
     }
 }
@@ -214,7 +214,7 @@ fn a_cluster_takes_over_although_writes_cross_its_slots_and_databases_are_swappe
 }
 
 #[test]
-fn keys_that_expire_at_the_target_before_their_renewal_arrives_are_copied_again() -> io::Result<()>
+fn keys_that_expire_at_the_target_before_their_new_ttl_arrives_are_copied_again() -> io::Result<()>
 {
     if version().is_none() {
         return Ok(());

@@ -12,7 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{fs, io};
 
-use contents::{Contents, as_replicated, assert_same, contents};
+use contents::{Contents, assert_same, contents, strip_unreplicated};
 use trilith_store::random::Random;
 use trilith_tests::client::encode;
 use trilith_tests::redis::{RedisServer, version};
@@ -227,7 +227,7 @@ fn dumps_are_restored_in_both_directions_and_from_both_logs() -> io::Result<()> 
 fn a_cluster_is_restored_from_its_backup_and_from_its_nodes_archives() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let nodes = create_dir(root.path(), "cluster")?;
-    // Most ranges are in two archives, and no archive has all.
+    // Most ranges are in two archives, and no archive has every range.
     let topology = ClusterOptions::default().quorum(2, 2, 1).server(options());
     let mut cluster = topology.nodes(3).concurrent_moves(64).start(&nodes)?;
     cluster.await_converged(TIMEOUT)?;

@@ -22,17 +22,17 @@ fn files_of_current_servers_are_imported_and_exported_to_them_again() -> io::Res
             write_newer(&mut client, &mut random, 20)?;
         }
         client.call(&["SAVE"])?;
-        let expected = as_replicated(contents(&mut client)?);
+        let expected = strip_unreplicated(contents(&mut client)?);
         stop(&server)?;
         let (data, export_dir) = (root.path().join("node"), create_dir(root.path(), "home")?);
         let from_aof = load_and_read(cli::import, &root.path().join("appendonlydir"))?;
-        assert_same(&as_replicated(from_aof), &expected, "the AOF");
+        assert_same(&strip_unreplicated(from_aof), &expected, "the AOF");
         cli::import(&root.path().join("dump.rdb"), &data).succeeds();
         let exported = export_dir.join("dump.rdb");
         let mut export = cli::export(&data, &exported);
         export.args(["--rdb-version", version]).succeeds();
         let reloaded = contents(&mut oracle.start(&export_dir, NO_ARGS)?.connect()?)?;
-        assert_same(&as_replicated(reloaded), &expected, "the export");
+        assert_same(&strip_unreplicated(reloaded), &expected, "the export");
     }
     Ok(())
 }

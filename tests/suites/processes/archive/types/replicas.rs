@@ -58,8 +58,12 @@ pub fn assert_replicated(replica: &RedisServer, primary: &mut Client) -> io::Res
     })?;
     // If a replicated command fails, Redis only logs the failure and continues.
     replica.output().assert_lacks(&["CRITICAL"]);
-    let found = as_replicated(contents(&mut client)?);
-    assert_same(&found, &as_replicated(contents(primary)?), "the replica");
+    let found = strip_unreplicated(contents(&mut client)?);
+    assert_same(
+        &found,
+        &strip_unreplicated(contents(primary)?),
+        "the replica",
+    );
     assert_has_library(&mut client)
 }
 
@@ -211,7 +215,7 @@ fn redis_cli_downloads_the_keys_or_only_the_functions() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let server = options().start(&root.path().join("node"))?;
     fill(&mut server.connect()?)?;
-    let expected = as_replicated(contents(&mut server.connect()?)?);
+    let expected = strip_unreplicated(contents(&mut server.connect()?)?);
     for program in [
         "redis-cli".into(),
         Oracle::Redis.program("redis-cli"),
@@ -225,7 +229,7 @@ fn redis_cli_downloads_the_keys_or_only_the_functions() -> io::Result<()> {
             assert!(output.status.success(), "{output:?}");
             let redis = RedisServer::start(root.path(), NO_ARGS)?;
             assert_has_library(&mut redis.connect()?)?;
-            let found = as_replicated(contents(&mut redis.connect()?)?);
+            let found = strip_unreplicated(contents(&mut redis.connect()?)?);
             match option {
                 "--rdb" => assert_same(&found, &expected, "the download"),
                 _ => assert!(found.is_empty()),

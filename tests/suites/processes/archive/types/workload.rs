@@ -131,7 +131,7 @@ fn write_from(
     client.call(&["SELECT", "0"]).map(drop)
 }
 
-/// Writes a collection of each type in database 7, each large enough to span several pages and pieces.
+/// Writes a collection of each type in database 7, each too large to be stored or transferred in one part.
 pub fn write_large(client: &mut Client) -> io::Result<()> {
     let mut lines = vec!["SELECT 7".to_owned()];
     for from in (0..2500).step_by(100) {

@@ -91,7 +91,7 @@ impl RequestShape<'_> {
                 return "x".repeat(LARGE_ARG_BYTES);
             }
             "key" | "key1" | "key2" | "source" => key_of(self.spec),
-            // In another slot, so that the command runs on an overlay.
+            // A key in another slot, so that the command's writes are buffered in an overlay.
             "destination" | "destkey" | "newkey" => "other",
             "numkeys" | "numfields" | "numids" => return (self.repetitions + 1).to_string(),
             "member" | "member1" | "member2" | "field" | "element" | "pivot" => "big",

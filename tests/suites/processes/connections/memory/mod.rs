@@ -22,7 +22,7 @@ const STRING_BYTES: usize = 4 * MIB;
 /// The maximum encoded size of a transaction.
 const MAX_REQUEST_BYTES: usize = 2 * MIB;
 const BASE_OVERHEAD_BYTES: usize = 48 * MIB;
-/// The bound of docs/configuration.md#peak-memory.
+/// The peak memory limit that docs/configuration.md#peak-memory documents.
 const MAX_RESIDENT_BYTES: usize =
     BASE_OVERHEAD_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + MAX_REQUEST_BYTES);
 
@@ -46,7 +46,7 @@ fn peak_bytes(server: &Server) -> usize {
 }
 
 #[track_caller]
-fn assert_within_bound(server: &Server, after: &str) {
+fn assert_within_limit(server: &Server, after: &str) {
     let peak = peak_bytes(server);
     assert!(peak < MAX_RESIDENT_BYTES, "{peak} bytes after {after}");
 }
@@ -164,7 +164,7 @@ fn try_every_command(send: fn(&mut Client, &Request) -> io::Result<Reply>) -> Ve
             }
             let (elapsed, peak_mib) = (started.elapsed(), peak_bytes(&server) / MIB);
             println!("{elapsed:?}, {peak_mib} MiB: {summary}");
-            assert_within_bound(&server, &summary);
+            assert_within_limit(&server, &summary);
             reset(&mut admin, spec);
         }
         never_run.extend((!ran).then_some(spec.name));
@@ -173,7 +173,7 @@ fn try_every_command(send: fn(&mut Client, &Request) -> io::Result<Reply>) -> Ve
     server.kill().unwrap();
     let server = start(directory.path());
     assert_eq!(server.connect().unwrap().query("DBSIZE"), keys);
-    assert_within_bound(&server, "a restart");
+    assert_within_limit(&server, "a restart");
     never_run
 }
 
@@ -197,24 +197,24 @@ fn assert_all_ran(never_run: &[&str], exempt: &[&str]) {
 }
 
 #[test]
-fn every_command_stays_within_the_bound() {
+fn every_command_stays_within_the_memory_limit() {
     assert_all_ran(&try_every_command(send_directly), &[]);
 }
 
 #[test]
-fn every_command_stays_within_the_bound_in_a_transaction() {
+fn every_command_stays_within_the_memory_limit_in_a_transaction() {
     assert_all_ran(&try_every_command(send_in_transaction), &["explain"]);
 }
 
 #[test]
-fn every_command_stays_within_the_bound_in_a_script() {
+fn every_command_stays_within_the_memory_limit_in_a_script() {
     let not_in_scripts = TABLE.iter().filter(|spec| spec.has_flag(Flag::NoScript));
     let exempt = Vec::from_iter(not_in_scripts.map(|spec| spec.name).chain(["explain"]));
     assert_all_ran(&try_every_command(send_in_script), &exempt);
 }
 
 #[test]
-fn a_small_dump_of_a_huge_collection_is_restored_within_the_bound() {
+fn a_small_dump_of_a_huge_collection_is_restored_within_the_memory_limit() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut client = server.connect().unwrap();
@@ -228,22 +228,22 @@ fn a_small_dump_of_a_huge_collection_is_restored_within_the_bound() {
     let restore = [&b"RESTORE"[..], b"copy", b"0", &dump];
     assert_eq!(client.call(&restore).unwrap(), Reply::ok());
     client.assert_reply("LLEN copy", "24");
-    assert_within_bound(&server, "RESTORE");
+    assert_within_limit(&server, "RESTORE");
 }
 
 #[test]
-fn a_union_of_many_large_members_is_sorted_within_the_bound() {
+fn a_union_of_many_large_members_is_sorted_within_the_memory_limit() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut client = server.connect().unwrap();
-    // Each member fills a sorted run, and together they exceed the bound.
+    // Each member fills one run of the merge sort, and all runs together exceed the memory limit.
     for (key, score) in [("a", "1"), ("b", "2")] {
         client.execute(&format!("ZADD {key} {score} {}", key.repeat(2 * MIB)));
     }
     client.set_timeout(Duration::from_secs(120)).unwrap();
     client.assert_reply(&format!("ZUNIONSTORE c 100{}", " a b".repeat(50)), "2");
     client.assert_reply("ZCOUNT c 100 100", "1");
-    assert_within_bound(&server, "ZUNIONSTORE");
+    assert_within_limit(&server, "ZUNIONSTORE");
 }
 
 #[test]
@@ -260,5 +260,5 @@ fn replies_to_a_pipeline_of_large_reads_are_sent_incrementally() {
         assert!(matches!(reply, Reply::Bulk(value) if value.len() == STRING_BYTES));
         assert_eq!(client.receive().unwrap(), Reply::Integer(n));
     }
-    assert_within_bound(&server, "the pipeline");
+    assert_within_limit(&server, "the pipeline");
 }

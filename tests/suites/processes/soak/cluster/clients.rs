@@ -12,11 +12,11 @@ use trilith_store::random::Random;
 use trilith_tests::Client;
 use trilith_tests::cluster::poll_for;
 
-use super::ledger::Ledger;
+use super::counter::CounterClient;
 use super::{TIMEOUT, writes};
 use crate::archive::types::replicas::fill;
 
-const LEDGERS: usize = 2;
+const COUNTER_CLIENTS: usize = 2;
 const REQUESTS_PER_CONNECTION: usize = 50;
 
 /// Shorter than the server's own timeouts, so that clients also abandon requests that are in flight.
@@ -29,7 +29,7 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 const MIN_COMMITS: u64 = 10;
 
 pub struct Clients {
-    ledgers: Vec<Ledger>,
+    counters: Vec<CounterClient>,
     rng: Random,
 }
 
@@ -54,9 +54,9 @@ impl Clients {
     pub fn new(client: &mut Client, rng: &mut Random) -> io::Result<Self> {
         fill(client)?;
         writes::fill_cache(client, rng)?;
-        let ledgers = (0..LEDGERS).map(|number| Ledger::create(client, number));
+        let ledgers = (0..COUNTER_CLIENTS).map(|number| CounterClient::create(client, number));
         Ok(Self {
-            ledgers: ledgers.collect::<io::Result<_>>()?,
+            counters: ledgers.collect::<io::Result<_>>()?,
             rng: rng.fork(),
         })
     }
@@ -65,7 +65,7 @@ impl Clients {
         let load = &Load::default();
         scope(|scope| {
             let _stop = StopOnDrop(load);
-            for ledger in &mut self.ledgers {
+            for ledger in &mut self.counters {
                 let rng = self.rng.fork();
                 scope.spawn(move || {
                     load.repeat(rng, |client, rng| {

@@ -7,7 +7,7 @@ use trilith_tests::cluster::poll_for;
 use trilith_tests::{Client, Reply};
 
 use super::TIMEOUT;
-use super::nodes::{MAX_DATA, Nodes, SURVIVOR};
+use super::nodes::{MAX_DATA, Nodes, STABLE_NODE};
 use crate::archive::types::contents::{Contents, assert_same, contents};
 use crate::archive::types::load_and_read;
 use crate::archive::types::replicas::assert_replicated;
@@ -15,7 +15,7 @@ use crate::support::{ClientExt, CommandExt, cli};
 
 /// TTLs are extended to at least this, so that nothing expires during the comparison. Later deadlines are compared
 /// unchanged.
-const HORIZON_S: u64 = 600;
+const MIN_TTL_S: u64 = 600;
 
 const POSTPONE_DEADLINES: &str = "
     for database = 0, 15 do
@@ -33,10 +33,10 @@ const POSTPONE_DEADLINES: &str = "
 
 /// Asserts that all replicas, Redis replicas, archives and a backup have the same data. Returns the number of keys.
 pub fn assert_copies_equal(nodes: &Nodes) -> io::Result<usize> {
-    // This stops eviction but, unlike 0, keeps each node's count of its data size.
+    // A high limit stops eviction. A limit of 0 would also stop the nodes from tracking their data size.
     nodes.send_to_all("CONFIG SET max-data 1gb")?;
     await_idle(nodes)?;
-    let horizon = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() + HORIZON_S;
+    let horizon = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() + MIN_TTL_S;
     let mut leader = nodes.cluster.connect(nodes.leader()?)?;
     let reply = leader.call(&["EVAL", POSTPONE_DEADLINES, "0", &horizon.to_string()])?;
     assert_eq!(reply, Reply::ok());
@@ -73,7 +73,7 @@ fn await_idle(nodes: &Nodes) -> io::Result<()> {
     };
     let mut states = Vec::new();
     let idle = poll_for("equal indexes and data sizes", TIMEOUT, || {
-        let before = state(SURVIVOR)?;
+        let before = state(STABLE_NODE)?;
         std::thread::sleep(std::time::Duration::from_secs(1));
         states = Vec::from_iter(nodes.cluster.running().into_iter().map(state));
         let is_idle = states.iter().all(|state| state.as_ref() == Some(&before));
@@ -106,6 +106,6 @@ fn restored_archive(nodes: &Nodes, node: usize) -> io::Result<Contents> {
 fn restored_backup(nodes: &Nodes) -> io::Result<Contents> {
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup");
-    cli::backup(nodes.cluster.address(SURVIVOR), &backup).succeeds();
+    cli::backup(nodes.cluster.address(STABLE_NODE), &backup).succeeds();
     load_and_read(cli::restore, &backup)
 }

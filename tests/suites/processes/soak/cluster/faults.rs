@@ -10,7 +10,7 @@ use trilith_tests::cluster::poll_for;
 
 use super::TIMEOUT;
 use super::clients::Load;
-use super::nodes::{Nodes, SURVIVOR};
+use super::nodes::{Nodes, STABLE_NODE};
 
 /// Longer than an election, and than libfaketime takes to apply a clock step.
 const MIN_FAULT_TIME: Duration = Duration::from_millis(2100);
@@ -64,9 +64,9 @@ fn inject(fault: Fault, nodes: &mut Nodes, load: &Load, rng: &mut Random) -> io:
     let (running, leader) = (nodes.cluster.running(), nodes.leader()?);
     let step_s = CLOCK_STEPS_S[rng.index(CLOCK_STEPS_S.len())];
     let node = match fault {
-        Fault::KillLeader if leader == SURVIVOR => nodes.fail_over()?,
+        Fault::KillLeader if leader == STABLE_NODE => nodes.fail_over()?,
         Fault::KillLeader => leader,
-        // Skip `SURVIVOR`, which is first in the list.
+        // Skip `STABLE_NODE`, which is first in the list.
         Fault::KillAny | Fault::JoinAndDrain => running[1 + rng.index(running.len() - 1)],
         _ => running[rng.index(running.len())],
     };

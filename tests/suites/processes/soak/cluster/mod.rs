@@ -6,8 +6,8 @@
 
 mod clients;
 mod compare;
+mod counter;
 mod faults;
-mod ledger;
 mod nodes;
 mod writes;
 
@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use clients::Clients;
-use nodes::{Nodes, SURVIVOR};
+use nodes::{Nodes, STABLE_NODE};
 use trilith_store::random::Random;
 use trilith_tests::redis::Oracle;
 use trilith_tests::skip;
@@ -30,7 +30,7 @@ const LONG_RUN: Duration = Duration::from_secs(3600);
 /// Caches and buffers have their final sizes after this many rounds.
 const WARM_UP_ROUNDS: usize = 3;
 
-/// Each flush adds a value file, and about 500 stay. A snapshot replaces them with a few, so no round can be a baseline.
+/// A fixed limit, as the count varies: flushes accumulate about 500 value files, and a snapshot replaces them with a few.
 const MAX_TABLE_FILES: usize = 800;
 
 fn seed() -> u64 {
@@ -44,16 +44,16 @@ fn soak(nodes: &mut Nodes) -> io::Result<()> {
     let seed = seed();
     eprintln!("TRILITH_SEED={seed}");
     let mut rng = Random::new(seed);
-    let mut clients = Clients::new(&mut nodes.cluster.connect(SURVIVOR)?, &mut rng)?;
+    let mut clients = Clients::new(&mut nodes.cluster.connect(STABLE_NODE)?, &mut rng)?;
     let start = Instant::now();
     let mut baseline = None;
     for round in 1.. {
         clients.run_during(|load| faults::inject_all(nodes, load, &mut rng))?;
         let keys = compare::assert_copies_equal(nodes)?;
         // Each table file has an open descriptor, and their number varies with the timing of flushes.
-        let files = nodes.table_files(SURVIVOR)?;
+        let files = nodes.table_files(STABLE_NODE)?;
         let footprint =
-            Footprint::of(nodes.cluster.pid(SURVIVOR).unwrap()).without_descriptors(files);
+            Footprint::of(nodes.cluster.pid(STABLE_NODE).unwrap()).without_descriptors(files);
         let seconds = start.elapsed().as_secs();
         eprintln!(
             "round {round}, {seconds} s: {keys} equal keys, {footprint} and {files} table files"
@@ -66,7 +66,7 @@ fn soak(nodes: &mut Nodes) -> io::Result<()> {
             break;
         }
     }
-    let mut survivor = nodes.cluster.connect(SURVIVOR)?;
+    let mut survivor = nodes.cluster.connect(STABLE_NODE)?;
     for counter in ["expired_keys", "expired_subkeys", "evicted_keys"] {
         assert_ne!(survivor.info(counter)?, "0", "{counter}");
     }

@@ -15,8 +15,8 @@ use crate::archive::types::create_dir;
 use crate::archive::types::replicas::replicate;
 use crate::support::ClientExt;
 
-/// The node that is never killed or drained, so that a leak has the whole run to show.
-pub const SURVIVOR: usize = 0;
+/// The node that is never killed or drained, so that a leak accumulates over the whole run.
+pub const STABLE_NODE: usize = 0;
 
 pub const MAX_DATA: &str = "12mb";
 
@@ -174,7 +174,7 @@ impl Nodes {
     fn run_cluster_tool(&self, arguments: &[&str]) -> io::Result<()> {
         let timeout = TIMEOUT.as_secs().to_string();
         let arguments = [arguments, &["--timeout", &timeout]].concat();
-        let output = self.cluster.trilith(SURVIVOR, &arguments)?;
+        let output = self.cluster.run_cli(STABLE_NODE, &arguments)?;
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         Ok(())
     }

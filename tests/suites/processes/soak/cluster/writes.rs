@@ -11,7 +11,7 @@ pub type Command = Vec<Vec<u8>>;
 
 /// Chunked strings, large removals, deadlines that pass during a round, and reads among the writes.
 #[rustfmt::skip]
-const EXTRA: &[&str] = &[
+const EXTRA_TEMPLATES: &[&str] = &[
     "SETRANGE $string 65530 $e", "SETRANGE $string 9000 $e", "SETBIT $string 700000 1", "INCR $string",
     "BITFIELD $string INCRBY u16 16380 $n", "GETEX $string PX 300",
     "LPOP $list 200", "LTRIM $list 100 -100", "SPOP $set 200", "ZPOPMIN $zset 200", "ZREMRANGEBYRANK $zset 50 -50",
@@ -19,16 +19,16 @@ const EXTRA: &[&str] = &[
     "GET $string", "HGETALL $hash", "LRANGE $list 0 -1", "ZRANGE $zset 0 -1", "DUMP $key", "SCAN 0", "DBSIZE", "RANDOMKEY",
 ];
 
-/// Command prefixes, each of which is followed by `PAIRS` pairs of numbers.
+/// Command prefixes, each of which is followed by `BULK_PAIRS` pairs of numbers.
 #[rustfmt::skip]
-const BULK: &[&str] = &[
+const BULK_PREFIXES: &[&str] = &[
     "RPUSH $list", "SADD $set", "ZADD $zset", "HSET $hash", "XADD $stream *",
     "HSETEX $hash PX 500 FIELDS 200", "HSETEX $hash EX 90000 FIELDS 200",
 ];
-const PAIRS: usize = 200;
+const BULK_PAIRS: usize = 200;
 
 /// Commands that change one node's collection limits. With the first, values of 4 kB are built incrementally.
-const LIMITS: &[&str] = &[
+const LIMIT_COMMANDS: &[&str] = &[
     "DEBUG COLLECTION-LIMITS 0 64",
     "DEBUG COLLECTION-LIMITS 200 128",
     "DEBUG COLLECTION-LIMITS 4095 1024",
@@ -93,11 +93,11 @@ fn random_commands(rng: &mut Random) -> Vec<Command> {
     match rng.below(1000) {
         0 => generate(RARE_WRITES, rng),
         1..40 => {
-            let mut commands = generate(BULK, rng);
-            commands[0].extend((0..2 * PAIRS).map(|_| rng.below(2000).to_string().into()));
+            let mut commands = generate(BULK_PREFIXES, rng);
+            commands[0].extend((0..2 * BULK_PAIRS).map(|_| rng.below(2000).to_string().into()));
             commands
         }
-        40..250 => generate(EXTRA, rng),
+        40..250 => generate(EXTRA_TEMPLATES, rng),
         250..400 => generate(NEWER_WRITES, rng),
         _ => generate(WRITES, rng),
     }
@@ -107,7 +107,7 @@ fn random_commands(rng: &mut Random) -> Vec<Command> {
 pub fn send_mixed(client: &mut Client, rng: &mut Random) -> io::Result<()> {
     let mut pipeline = Vec::new();
     if rng.below(50) == 0 {
-        pipeline = generate(LIMITS, rng);
+        pipeline = generate(LIMIT_COMMANDS, rng);
     }
     for _ in 0..=rng.below(6) {
         let commands = Vec::from_iter((0..=rng.below(6)).flat_map(|_| random_commands(rng)));

@@ -27,14 +27,14 @@ fn value_len(rng: &mut Random) -> u16 {
     between(rng, low, high) as u16
 }
 
-fn plain_write(rng: &mut Random) -> Write {
+fn single_write(rng: &mut Random) -> Write {
     match rng.below(17) {
         0..10 => Write::Put {
             key_id: key_index(rng),
             len: value_len(rng),
             seed: rng.next(),
         },
-        10..12 => Write::PutFor {
+        10..12 => Write::PutWithTtl {
             key_id: key_index(rng),
             len: value_len(rng),
             seed: rng.next(),
@@ -56,10 +56,10 @@ fn plain_write(rng: &mut Random) -> Write {
 
 fn write(rng: &mut Random) -> Write {
     if rng.below(9) > 0 {
-        return plain_write(rng);
+        return single_write(rng);
     }
     let count = between(rng, 1, 12);
-    Write::Batch((0..count).map(|_| plain_write(rng)).collect())
+    Write::Batch((0..count).map(|_| single_write(rng)).collect())
 }
 
 fn range(rng: &mut Random) -> Range {

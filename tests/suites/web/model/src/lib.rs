@@ -32,7 +32,7 @@ impl StorageFactory {
                 let host = host.unchecked_into::<FileHost>();
                 WebStorage::Files(HostFiles::new(host, &Array::new()))
             }
-            // A cache of two rows, so that most reads reach the database.
+            // A small row cache, so that most reads reach the database.
             None => WebStorage::IndexedDb(IndexedDb::new(
                 name,
                 64 << 10,
@@ -51,7 +51,7 @@ impl StorageFactory {
 struct WebWorld {
     factory: StorageFactory,
     /// The storage that the current simulated process has open.
-    open: RefCell<Option<WebStorage>>,
+    open_storage: RefCell<Option<WebStorage>>,
     checkpoint_count: u32,
 }
 
@@ -61,7 +61,7 @@ impl World for WebWorld {
 
     fn storage(&self) -> WebStorage {
         let storage = self.factory.storage("store");
-        *self.open.borrow_mut() = Some(storage.clone());
+        *self.open_storage.borrow_mut() = Some(storage.clone());
         storage
     }
 
@@ -70,7 +70,7 @@ impl World for WebWorld {
     }
 
     fn next_process(&mut self) {
-        if let Some(storage) = self.open.take() {
+        if let Some(storage) = self.open_storage.take() {
             storage.abandon();
         }
     }
@@ -97,7 +97,7 @@ pub async fn run_model(
 ) -> String {
     let world = WebWorld {
         factory: StorageFactory { prefix, files },
-        open: RefCell::default(),
+        open_storage: RefCell::default(),
         checkpoint_count: 0,
     };
     let sync = if always {

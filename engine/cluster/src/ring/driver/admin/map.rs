@@ -33,7 +33,7 @@ fn no_leader() -> Error {
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Adopts a cluster map if it is newer than the current one.
-    pub fn learn_map(&self, map: &ClusterMap) {
+    pub fn adopt_map(&self, map: &ClusterMap) {
         if self.cluster.adopt(map, || self.logs.clocks.data_time()) {
             (self.shards.lock_each()).for_each(|mut shard| shard.mux.update_map(map.clone()));
             self.shards.refresh_view();
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let this = Arc::clone(self);
         self.env.runtime.spawn(Work::Ring, async move {
             let map = persist.await;
-            this.learn_map(&map);
+            this.adopt_map(&map);
         });
         true
     }
@@ -95,7 +95,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             if let Some(error) = self.env.stop_reason() {
                 return Err(error);
             }
-            // The client may have timed out while this process was suspended (rule 17).
+            // The client may have timed out while this process was suspended, and its change must then not take
+            // effect (rule 17).
             let is_from_client = matches!(proposal, Proposal::Users(_) | Proposal::Libraries(_));
             if is_from_client && self.env.now_ms() > start_ms + LEADER_TIMEOUT_MS {
                 return Err(no_leader());
@@ -134,7 +135,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
     }
 
-    /// Rejects new users and libraries while the storage is full. Their entries cannot be voided, and would block the log.
+    /// Rejects new users and libraries while the storage is full. Once appended, their entries could not be discarded, and
+    /// would block the log.
     fn check_space_for(&self, proposal: &Proposal) -> Result<()> {
         let adds_data = match proposal {
             Proposal::Users(changes) => changes.iter().any(|change| change.after.is_some()),

@@ -57,7 +57,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
 
     /// Returns the lagging ranges. The test is a strong read, which succeeds once the replica has applied a confirmed
     /// leader's commit index.
-    pub async fn lagging(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
+    pub async fn lagging_ranges(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
         // An owned range has no other voter, and every acknowledged write is applied.
         ranges.retain(|&range| !self.logs.solo.owns(range) && self.counts_for_quorum(range));
         let group = RequestGroup::default();

@@ -30,11 +30,11 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
         let recover = |request| Input::Recover { request };
         match self.shards.request(range, Outcome::Unknown, recover).await {
-            Outcome::Changed(_) if range == META => {
+            Outcome::ConfigChanged(_) if range == META => {
                 self.skip_map_versions().await;
                 Ok(())
             }
-            Outcome::Changed(_) => Ok(()),
+            Outcome::ConfigChanged(_) => Ok(()),
             Outcome::Rejected(Rejection::HasLeader) => fail(ErrorKind::Invalid, HAS_LEADER),
             Outcome::Rejected(_) | Outcome::NotLeader(_) => fail(ErrorKind::Invalid, NO_DATA),
             _ => fail(ErrorKind::Unknown, UNCONFIRMED),
@@ -93,7 +93,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             shard.mux.restore(restored);
         });
         if let Some(map) = initial_map {
-            self.learn_map(&map);
+            self.adopt_map(&map);
         }
         let deadline_ms = now.monotonic_ms + RECREATE_TIMEOUT_MS;
         let is_leaderless = || !self.shards.leads(range);

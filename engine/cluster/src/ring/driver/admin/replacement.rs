@@ -37,7 +37,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let Some(dead) = self.predecessor(map).filter(|_| self.will_replace(map)) else {
             return Some(Proposal::Join { node, info });
         };
-        // A leaderless range may need the replica that the replacement would exclude.
+        // Wait until every range has a leader: an election may still need the dead member's replica.
         let is_due = self.cluster.unreachable_for_ms(dead) >= Some(MIN_UNREACHABLE_MS)
             && self.cluster.absent_voters().is_some();
         is_due.then_some(Proposal::Replace { dead, node, info })
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// range.
     pub(super) fn removal_proposal(&self, map: &ClusterMap) -> Option<Proposal> {
         let after_ms = map.replacements.after_ms;
-        if after_ms == 0 || map.moving.paused || !self.shards.leads(META) {
+        if after_ms == 0 || map.rebalancing.paused || !self.shards.leads(META) {
             return None;
         }
         let is_dead = |&node: &NodeId| self.cluster.unreachable_for_ms(node) >= Some(after_ms);

@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             for replica in shard.mux.replicas() {
                 let queue = shard.queues.get(&replica.id());
                 let (writes, reads) = queue.map_or((0, 0), |queue| (queue.writes, queue.reads));
-                let (solo_writes, solo_reads) = self.logs.solo.traffic(replica.id());
+                let (solo_writes, solo_reads) = self.logs.solo.request_counts(replica.id());
                 let mut status = status(replica, writes + solo_writes, reads + solo_reads);
                 if let Some(LogId { index, .. }) = self.logs.solo.last_log_id(replica.id()) {
                     (status.last, status.commit, status.applied) = (index, index, index);
@@ -76,9 +76,9 @@ fn status(replica: &Replica, writes: u64, reads: u64) -> RangeStatus {
         applied: replica.applied().index,
         voters: nodes(&configuration.voters.members),
         learners: nodes(&configuration.learners),
-        n: quorum.replicas(),
-        w: quorum.acknowledge(),
-        r: quorum.read(),
+        n: quorum.replica_count(),
+        w: quorum.write_quorum(),
+        r: quorum.read_quorum(),
         writes,
         reads,
     }

@@ -16,7 +16,7 @@ const POLL_INTERVAL_MS: u64 = 20;
 const LINGER_MS: u64 = 100;
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
-    /// Returns the locally led ranges that another reachable and fit voter can take over.
+    /// Returns the locally led ranges that another voter, reachable and fit to lead, can take over.
     fn transferable_ranges(&self) -> Vec<RangeId> {
         let view = self.cluster.view();
         let is_eligible = |voter: &Member| {
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             self.env.sleep_ms(POLL_INTERVAL_MS).await;
             ranges = self.transferable_ranges();
         }
-        // If this were done earlier, nodes that stop simultaneously would wait for each other to take over.
+        // Decline handovers only from now on, or nodes that stop simultaneously would wait for each other to take over.
         (self.shards).step_each(|shard, now| shard.step(now, MuxInput::Stopping));
         // In-flight requests are redirected to the new leader. If they were dropped, their outcome would be unknown.
         if !led.is_empty() {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::open::{self, OpenedStore};
 use super::response::{into_replies, into_reply};
 use super::{
-    BlockedStats, Client, CommandBatch, Consistency, DataLimit, DriverOptions, DriverStats,
-    Failure, Op, Parts, Permit, RangeStatus, Service, Transport, View,
+    BlockedStats, Client, CommandBatch, Components, Consistency, DataLimit, DriverOptions,
+    DriverStats, Failure, Op, Permit, RangeStatus, Service, Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
@@ -24,13 +24,13 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// A handle to a running node. Clones refer to the same node.
 pub struct Driver<S: Storage, R: Runtime> {
-    pub(super) parts: Arc<Parts<S, R>>,
+    pub(super) inner: Arc<Components<S, R>>,
 }
 
 impl<S: Storage, R: Runtime> Clone for Driver<S, R> {
     fn clone(&self) -> Self {
         Self {
-            parts: Arc::clone(&self.parts),
+            inner: Arc::clone(&self.inner),
         }
     }
 }
@@ -60,55 +60,55 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         transport: Arc<dyn Transport>,
         options: DriverOptions,
     ) -> Result<Self> {
-        let parts = open::start(opened, transport, options).await?;
-        Ok(Self { parts })
+        let inner = open::start(opened, transport, options).await?;
+        Ok(Self { inner })
     }
 
     /// Returns the node ID, which is the identity of its store.
     pub fn id(&self) -> NodeId {
-        self.parts.env.id
+        self.inner.env.id
     }
 
     /// Returns the cluster's mode.
     #[inline]
     pub fn mode(&self) -> Mode {
-        self.parts.env.mode
+        self.inner.env.mode
     }
 
     /// The underlying store, with all replicas on this node.
     pub fn store(&self) -> &RangeStore<S, R> {
-        &self.parts.env.store
+        &self.inner.env.store
     }
 
     /// Supplies a cluster map saved before the node started. It is adopted if it is newer than the one in the store.
     pub fn restore_map(&self, map: &ClusterMap) {
-        self.parts.admin.learn_map(map);
+        self.inner.admin.adopt_map(map);
     }
 
     /// Queries the meta range's leader for the newest cluster map. Returns whether this node now has that map.
     pub async fn confirm_map(&self) -> bool {
-        self.parts.admin.confirm_map().await
+        self.inner.admin.confirm_map().await
     }
 
     /// Registers a listener for key changes in this node's replicas.
     pub fn add_listener(&self, listener: Arc<dyn KeyspaceListener>) {
-        self.parts.env.store.commands().add_listener(listener);
+        self.inner.env.store.commands().add_listener(listener);
     }
 
-    /// Registers the handler for requests from other nodes' hosts, whose scripts wait until it is set. A second call is
+    /// Registers the handler for requests from other nodes' hosts. Forwarded scripts wait until it is set. A second call is
     /// ignored.
     pub fn set_service(&self, service: Arc<dyn Service>) {
-        self.parts.env.service.get_or_init(|| service);
+        self.inner.env.service.get_or_init(|| service);
     }
 
     /// Sends a request to the [`Service`] of every other member that is reachable. Returns the replies that arrive in time.
     pub async fn query_hosts(&self, request: Bytes) -> Vec<Reply> {
-        self.parts.cluster.query_hosts(request).await
+        self.inner.cluster.query_hosts(request).await
     }
 
     /// Whether scripts and watches are forwarded to leaders. They are not while a member runs an older version.
     pub fn is_upgraded(&self) -> bool {
-        self.parts.cluster.is_upgraded()
+        self.inner.cluster.is_upgraded()
     }
 
     /// Runs WATCH: registers keys with the leaders of their ranges, and reads their fingerprints. While a client has
@@ -121,36 +121,36 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         database: u8,
         keys: Vec<Bytes>,
     ) -> Result<Vec<WatchResult>, Reply> {
-        self.parts.watches.watch_keys(database, keys).await
+        self.inner.watches.watch_keys(database, keys).await
     }
 
     /// Returns the number of keys watched on this node, by local and remote clients.
     pub fn watched_keys(&self) -> usize {
-        self.parts.watches.key_count()
+        self.inner.watches.key_count()
     }
 
     /// The number of keys that this node's own clients watch.
     pub fn keys_watched_by_clients(&self) -> usize {
-        self.parts.watches.client_key_count()
+        self.inner.watches.client_key_count()
     }
 
     /// Processes packets from other nodes. Yields so that other ready tasks can batch their effects with these, and returns
     /// once the effects have been started.
     pub async fn receive(&self, packets: Vec<Packet>) {
         for packet in packets {
-            self.parts.receive(packet);
+            self.inner.receive(packet);
         }
-        self.parts.shards.execute_buffered().await;
+        self.inner.shards.execute_buffered().await;
     }
 
     /// Returns this node's current view of the cluster.
     pub fn view(&self) -> Arc<View> {
-        Arc::clone(&self.parts.cluster.view())
+        Arc::clone(&self.inner.cluster.view())
     }
 
     /// Whether this node currently leads `range`.
     pub fn leads(&self, range: RangeId) -> bool {
-        self.parts.shards.leads(range)
+        self.inner.shards.leads(range)
     }
 
     /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
@@ -161,42 +161,42 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Whether this node belongs to a multi-node cluster in standalone mode, or is still joining one.
     #[inline]
     pub fn is_standalone_cluster(&self) -> bool {
-        self.mode() == Mode::Standalone && !self.parts.cluster.is_single_node()
+        self.mode() == Mode::Standalone && !self.inner.cluster.is_single_node()
     }
 
     /// Returns the status of each local replica.
     pub fn ranges(&self) -> Vec<RangeStatus> {
-        self.parts.admin.range_statuses()
+        self.inner.admin.range_statuses()
     }
 
     /// Calls `f` with the local replica of `range`, or returns `None` if there is none. The replica is locked during the
     /// call, so `f` must not call the driver.
     pub fn inspect<O>(&self, range: RangeId, f: impl FnOnce(&Replica) -> O) -> Option<O> {
-        self.parts.shards.inspect(range, f)
+        self.inner.shards.inspect(range, f)
     }
 
     /// Waits until the ranges with this node as their only voter have applied their whole logs. After a restart, key counts
     /// and scans are incomplete until then. Returns early if the node fails.
     pub async fn catch_up(&self) {
-        self.parts.admin.catch_up().await;
+        self.inner.admin.catch_up().await;
     }
 
     /// Waits until the replica of a range on this node has applied every write that was acknowledged before this call.
     /// Returns false if that cannot be confirmed within five seconds.
     pub async fn await_applied(&self, range: RangeId) -> bool {
-        self.parts.admin.await_applied(range).await
+        self.inner.admin.await_applied(range).await
     }
 
     /// Runs commands, on whichever node leads each range, and returns a reply for each. Commands on the same range take
     /// effect in order. A failed command gets an error reply. If a range has no leader, its commands wait up to five
     /// seconds.
     pub async fn execute(&self, batch: Vec<Command>, consistency: Consistency) -> Vec<Reply> {
-        into_replies(self.parts.dispatcher.execute(batch, consistency).await)
+        into_replies(self.inner.dispatcher.execute(batch, consistency).await)
     }
 
     /// Creates the batch for a new client, which reuses it for all of its commands.
     pub fn new_batch(&self) -> CommandBatch {
-        self.parts.dispatcher.new_batch()
+        self.inner.dispatcher.new_batch()
     }
 
     /// Like [`execute`](Self::execute), but may stop early to limit the memory that replies use. At least the first command
@@ -207,20 +207,20 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         consistency: Consistency,
         client: &dyn Client,
     ) -> Vec<Reply> {
-        let dispatcher = &self.parts.dispatcher;
+        let dispatcher = &self.inner.dispatcher;
         let responses = dispatcher.execute_some(batch, consistency, Some(client));
         into_replies(responses.await)
     }
 
-    /// Whether the batch's client will be checked for disconnection before its next write (rule 17).
+    /// Whether the batch's client will be checked for disconnection before its next write, as after an outage (rule 17).
     pub fn will_check_client(&self, batch: &CommandBatch) -> bool {
-        self.parts.dispatcher.will_check_client(batch)
+        self.inner.dispatcher.will_check_client(batch)
     }
 
     /// Returns the error reply for a blocking write whose client disconnected during an outage (rule 17). Such a command
     /// must not run, as the element that it pops would be lost. `batch` is the client's batch.
     pub fn reject_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> Option<Reply> {
-        let is_abandoned = self.parts.dispatcher.is_abandoned(batch, client);
+        let is_abandoned = self.inner.dispatcher.is_abandoned(batch, client);
         is_abandoned.then(|| Failure::Abandoned.into())
     }
 
@@ -236,7 +236,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         consistency: Consistency,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        let blocking = &self.parts.blocking;
+        let blocking = &self.inner.blocking;
         blocking.execute(command, consistency, None, cancel).await
     }
 
@@ -248,13 +248,13 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         permit: Arc<dyn Permit>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        let (blocking, permit) = (&self.parts.blocking, Some(permit));
+        let (blocking, permit) = (&self.inner.blocking, Some(permit));
         blocking.execute(command, consistency, permit, cancel).await
     }
 
     /// Statistics of this node's blocked clients.
     pub fn blocked_stats(&self) -> BlockedStats {
-        self.parts.blocking.stats()
+        self.inner.blocking.stats()
     }
 
     /// Serves a read synchronously if the data is in memory and no other node is needed. Otherwise returns false and writes
@@ -265,12 +265,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         consistency: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        self.parts.dispatcher.execute_now(command, consistency, out)
+        self.inner.dispatcher.execute_now(command, consistency, out)
     }
 
     /// Sets whether expired keys are removed automatically, which is the default. Clients do not see them either way.
     pub fn set_active_expiry(&self, is_enabled: bool) {
-        self.parts.expiry.set_enabled(is_enabled);
+        self.inner.expiry.set_enabled(is_enabled);
     }
 
     /// Proposes a cluster map change to the meta range's leader.
@@ -279,18 +279,18 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// `Invalid` if the proposal was rejected; `Unknown` if it may or may not have been committed; `Failed` if no leader
     /// accepted it in time.
     pub async fn propose(&self, proposal: Proposal) -> Result<()> {
-        self.parts.admin.propose(&proposal).await
+        self.inner.admin.propose(&proposal).await
     }
 
     /// Starts transferring the leadership of a locally led range to another voter.
     pub fn hand_over(&self, range: RangeId, to: Option<NodeId>) {
-        self.parts.shards.input(range, Input::Handover { to });
+        self.inner.shards.input(range, Input::Handover { to });
     }
 
     /// Transfers the leadership of all ranges that have another voter, and rejects incoming transfers from then on. Returns
     /// once the transfers have completed and propagated and the delayed writes have replies, or after three seconds.
     pub async fn step_down(&self) {
-        self.parts.admin.step_down().await;
+        self.inner.admin.step_down().await;
     }
 
     /// Recreates a range that has no replica left on any node. It starts empty, except that the meta range starts with this
@@ -300,7 +300,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// `Invalid` if this node has a replica or another node claims to lead the range; `Unknown` if it has no leader in
     /// time; storage errors.
     pub async fn recreate_range(&self, range: RangeId) -> Result<()> {
-        self.parts.admin.recreate_range(range).await
+        self.inner.admin.recreate_range(range).await
     }
 
     /// Makes the local replica the range's only member, after too many others are permanently lost. Writes that only the
@@ -309,7 +309,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// # Errors
     /// `Invalid` if the range has a leader or the local replica has no data; `Unknown` on timeout.
     pub async fn recover(&self, range: RangeId) -> Result<()> {
-        self.parts.admin.recover(range).await
+        self.inner.admin.recover(range).await
     }
 
     /// Pins a range at one index for a full scan. The pinned state includes every write acknowledged before this call. Any
@@ -319,7 +319,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// `Invalid` if this node has no replica; `Failed` if the replica was not confirmed to be up to date in time; storage
     /// errors.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
-        self.parts.admin.backup(range).await
+        self.inner.admin.backup(range).await
     }
 
     /// Pins all ranges at one point in time, including every write acknowledged before this call. Returns `None` unless
@@ -328,13 +328,13 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// # Errors
     /// As [`Self::backup`].
     pub async fn backup_all(&self) -> Result<Option<StoreBackup<S, R>>> {
-        self.parts.admin.backup_all().await
+        self.inner.admin.backup_all().await
     }
 
     /// Appends an internal entry, rather than a client's command, to a range's log.
     pub(crate) async fn log_payload(&self, range: RangeId, payload: Bytes) -> Reply {
         let op = Op::write(range, payload);
-        into_reply(self.parts.rounds.run_one(op, Consistency::default()).await)
+        into_reply(self.inner.rounds.run_one(op, Consistency::default()).await)
     }
 
     /// Frees the disk space of everything that was deleted or overwritten on this node.
@@ -342,34 +342,34 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// # Errors
     /// Storage errors.
     pub async fn compact(&self) -> Result<()> {
-        self.parts.expiry.await_garbage_collection().await?;
+        self.inner.expiry.await_garbage_collection().await?;
         self.store().ranges().compact().await
     }
 
     /// Sets the size limit and eviction policy for this node's data.
     pub fn set_data_limit(&self, limit: DataLimit) {
-        self.parts.eviction.set_limit(limit);
+        self.inner.eviction.set_limit(limit);
     }
 
     /// Returns the logical size of this node's keys as measured so far, or 0 if there is no limit.
     pub fn data_bytes(&self) -> u64 {
-        self.parts.eviction.data_bytes()
+        self.inner.eviction.data_bytes()
     }
 
     /// Whether some of the data has not been measured yet.
     pub fn is_measuring(&self) -> bool {
-        self.parts.eviction.is_measuring()
+        self.inner.eviction.is_measuring()
     }
 
     /// Whether the data exceeds the limit and the policy has nothing to evict. The host then rejects writes that add data.
     #[inline]
     pub fn is_full(&self) -> bool {
-        self.parts.eviction.is_full()
+        self.inner.eviction.is_full()
     }
 
     /// Returns the node's statistics.
     pub fn stats(&self) -> DriverStats {
-        self.parts.env.counters.stats(self.store())
+        self.inner.env.counters.stats(self.store())
     }
 
     /// Shuts the node down gracefully: transfers leadership and closes the store.
@@ -377,11 +377,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// # Errors
     /// As [`RangeStore::close`].
     pub async fn close(&self) -> Result<()> {
-        self.parts.admin.step_down().await;
-        self.parts.pages.drain().await;
-        if self.parts.env.set_closed() {
-            self.parts.blocking.wake_all();
-            self.parts.admin.drain().await;
+        self.inner.admin.step_down().await;
+        self.inner.pages.drain().await;
+        if self.inner.env.set_closed() {
+            self.inner.blocking.wake_all();
+            self.inner.admin.drain().await;
         }
         self.store().close().await
     }

@@ -22,11 +22,11 @@ use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, S
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::{OldestWaiter, PeerMessage};
 use trilith_redis::Mode;
-use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, Source};
+use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, WaitSource};
 use trilith_store::{Runtime, Storage};
 
 use queues::{BlockedStats, Permit, Request};
-use waiters::{QueueRound, Ticket, Waiters};
+use waiters::{QueueRound, QueueTicket, Waiters};
 
 /// Longer timeouts (over thirty years) are treated as infinite, as they could overflow a host's clock.
 const MAX_TIMEOUT_MS: u64 = 1 << 40;
@@ -87,7 +87,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         }
         let wait = Arc::new(wait);
         let request = Request {
-            wait: Arc::clone(&wait),
+            command: Arc::clone(&wait),
             consistency,
             since_ms: self.env.now_ms(),
             permit,
@@ -135,11 +135,11 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     async fn first_attempt(
         &self,
         request: &Request,
-        ticket: &Ticket<'_>,
+        ticket: &QueueTicket<'_>,
         cancel: Pin<&mut impl Future<Output = Reply>>,
     ) -> Option<Reply> {
-        let (wait, consistency) = (&request.wait, request.consistency);
-        if matches!(wait.source, Source::List | Source::SortedSet) {
+        let (wait, consistency) = (&request.command, request.consistency);
+        if matches!(wait.source, WaitSource::List | WaitSource::SortedSet) {
             let probe = |key| wait.source.probe(wait.database, key);
             let probes = wait.keys().iter().flat_map(probe).collect();
             let lengths = self.read(probes, consistency).await;
@@ -168,13 +168,13 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     /// Runs the rounds assigned to a client until it has a reply, or `end` completes.
     async fn run_rounds(
         &self,
-        ticket: &Ticket<'_>,
+        ticket: &QueueTicket<'_>,
         consistency: Consistency,
         mut end: Pin<&mut impl Future<Output = Reply>>,
     ) -> Result<(), Reply> {
         while let Some(mut round) = run_until(end.as_mut(), ticket.next_round()).await? {
             let queue = &round.queue;
-            // Another node may serve the probe from stale state, and polling may stop before the next probe.
+            // Retry a probe that another node serves: its state may be stale, and polling may stop before the next probe.
             let may_be_stale = !self.applies_locally(queue.range);
             let probe = queue.source.probe(queue.database, &queue.key);
             // A probe has no effect, so unlike a pop it may be abandoned.
@@ -204,7 +204,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let denials: Vec<_> = clients.iter().map(Request::denial).collect();
             let commands = (clients.iter().zip(&denials))
                 .filter(|(_, denial)| denial.is_none())
-                .map(|(client, _)| client.wait.command_for(&key))
+                .map(|(client, _)| client.command.command_for(&key))
                 .collect();
             let responses = self.dispatcher.execute(commands, consistency).await;
             let mut responses = responses.into_iter();
@@ -217,7 +217,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                 let response = responses.next().unwrap_or(Err(Failure::Unknown));
                 let mut must_retry = is_transient(&response);
                 let (reply, mut type_reply) = (into_reply(response), None);
-                if let Some(read) = client.wait.type_query(&reply) {
+                if let Some(read) = client.command.type_query(&reply) {
                     let response = self.execute_one(read, consistency).await;
                     must_retry = is_transient(&response);
                     type_reply = Some(into_reply(response));
@@ -226,7 +226,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                     round.retry_later();
                     round.release_next(None);
                 } else {
-                    round.release_next(client.wait.unblocking_reply(reply, type_reply.as_ref()));
+                    round.release_next(client.command.unblocking_reply(reply, type_reply.as_ref()));
                 }
             }
         }

@@ -14,7 +14,7 @@ use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Remot
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
 use crate::ring::mux::OldestWaiter;
-use trilith_redis::command::{BlockingCommand, Reply, Source};
+use trilith_redis::command::{BlockingCommand, Reply, WaitSource};
 use trilith_store::{MaybeSend, MaybeSync};
 
 /// Statistics of a node's blocked clients.
@@ -44,7 +44,7 @@ pub(super) struct QueueId {
     pub(super) range: RangeId,
     pub(super) database: u8,
     pub(super) key: Bytes,
-    pub(super) source: Source,
+    pub(super) source: WaitSource,
 }
 
 /// The reason that a queue needs a round.
@@ -69,7 +69,7 @@ struct Queue {
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
-    pub(super) wait: Arc<BlockingCommand>,
+    pub(super) command: Arc<BlockingCommand>,
     pub(super) consistency: Consistency,
     /// The arrival time, by the monotonic clock.
     pub(super) since_ms: u64,
@@ -119,7 +119,7 @@ pub(super) struct Queues {
     /// The clients that were last announced to other nodes.
     pub(super) announced: Vec<ClientId>,
     /// Tasks to wake once the lock is released.
-    pub(super) woken: Vec<Waker>,
+    pub(super) to_wake: Vec<Waker>,
 }
 
 impl Queues {
@@ -159,22 +159,24 @@ impl Queues {
     }
 
     pub(super) fn stats(&self) -> BlockedStats {
-        let count_keys = |filter: fn(&Source) -> bool| {
+        let count_keys = |filter: fn(&WaitSource) -> bool| {
             let ids = self.queues.keys().filter(|id| filter(&id.source));
             let mut keys: Vec<_> = ids.map(|id| (id.database, &id.key)).collect();
             keys.dedup();
             keys.len()
         };
-        let has_timeout = |client: &&Client| client.request.wait.timeout_ms > 0;
+        let has_timeout = |client: &&Client| client.request.command.timeout_ms > 0;
         BlockedStats {
             keys: count_keys(|_| true),
-            group_keys: count_keys(|source| matches!(source, Source::Group(_) | Source::Claim(..))),
+            group_keys: count_keys(|source| {
+                matches!(source, WaitSource::Group(_) | WaitSource::Claim(..))
+            }),
             clients_with_timeout: self.clients.values().filter(has_timeout).count(),
         }
     }
 
     /// Whether fewer than `count` clients wait in a queue.
-    pub(super) fn has_fewer(&self, id: &QueueId, count: usize) -> bool {
+    pub(super) fn has_fewer_waiters(&self, id: &QueueId, count: usize) -> bool {
         let is_waiting = |client: &Client| matches!(client.state, State::Idle | State::Claimed);
         let waiting = self.members(id).filter(|(_, client)| is_waiting(client));
         waiting.take(count).count() < count
@@ -203,7 +205,7 @@ impl Queues {
         if let Some((first, _)) = self.next_runner(id)
             && let Some(client) = self.clients.get_mut(&first)
         {
-            self.woken.extend(client.waker.take());
+            self.to_wake.extend(client.waker.take());
         }
     }
 
@@ -253,14 +255,15 @@ impl Queues {
     }
 
     /// Returns the oldest client of each queue, if it is still waiting after a change of its key.
-    pub(super) fn overtaken(&self, now_ms: u64) -> Vec<OldestWaiter> {
+    pub(super) fn starved_waiters(&self, now_ms: u64) -> Vec<OldestWaiter> {
         let oldest = self.queues.iter().filter_map(|(id, queue)| {
             let mut members = self.members(id);
             let (client_id, client) =
                 members.find(|(_, client)| !matches!(client.state, State::Done(_)))?;
             let waited_ms = now_ms.saturating_sub(client.request.since_ms);
-            // Every reader of a stream gets every entry.
-            let competes = id.source != Source::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
+            // Stream readers do not compete, because each of them gets every entry.
+            let competes =
+                id.source != WaitSource::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
             let is_overtaken = client_id < queue.last_change && waited_ms >= MIN_WAIT_MS;
             (competes && is_overtaken).then(|| OldestWaiter {
                 database: id.database,
@@ -351,7 +354,7 @@ impl Queues {
         };
         if reply.is_some() || client.is_leaving {
             client.state = State::Done(reply);
-            return self.woken.extend(client.waker.take());
+            return self.to_wake.extend(client.waker.take());
         }
         client.state = State::Idle;
         let was_skipped = std::mem::take(&mut client.was_skipped);

@@ -22,7 +22,7 @@ pub(super) struct Waiters {
     mode: Mode,
     queues: Mutex<Queues>,
     /// The number of clients. While it is 0, the store reports no changes.
-    clients: AtomicUsize,
+    client_count: AtomicUsize,
     /// The client count for each range, so that writes to other ranges do not take the lock.
     by_range: Vec<AtomicUsize>,
 }
@@ -32,7 +32,7 @@ impl Waiters {
         Self {
             mode,
             queues: Mutex::default(),
-            clients: AtomicUsize::new(0),
+            client_count: AtomicUsize::new(0),
             by_range: mode.ranges().map(|_| AtomicUsize::new(0)).collect(),
         }
     }
@@ -44,7 +44,7 @@ impl Waiters {
     fn update<O>(&self, f: impl FnOnce(&mut Queues) -> O) -> O {
         let mut queues = self.queues.lock();
         let output = f(&mut queues);
-        let woken = std::mem::take(&mut queues.woken);
+        let woken = std::mem::take(&mut queues.to_wake);
         drop(queues);
         woken.into_iter().for_each(Waker::wake);
         output
@@ -56,8 +56,8 @@ impl Waiters {
     }
 
     /// Puts a client at the end of its keys' queues.
-    pub(super) fn join(&self, request: Request) -> Ticket<'_> {
-        let wait = &request.wait;
+    pub(super) fn join(&self, request: Request) -> QueueTicket<'_> {
+        let wait = &request.command;
         let queue_of = |key: &Bytes| QueueId {
             range: self.mode.range_of(key),
             database: wait.database,
@@ -66,12 +66,12 @@ impl Waiters {
             source: wait.source.clone(),
         };
         let ids: Arc<[QueueId]> = wait.keys().iter().map(queue_of).collect();
-        self.clients.fetch_add(1, SeqCst);
+        self.client_count.fetch_add(1, SeqCst);
         for id in ids.iter() {
             self.by_range[id.range as usize].fetch_add(1, SeqCst);
         }
         let client = self.update(|queues| queues.join(request, Arc::clone(&ids)));
-        Ticket {
+        QueueTicket {
             waiters: self,
             client,
             queues: ids,
@@ -82,7 +82,7 @@ impl Waiters {
     pub(super) fn announcement(&self, now_ms: u64) -> Option<Vec<OldestWaiter>> {
         let mut queues = self.queues.lock();
         queues.remote_waiters.expire(now_ms);
-        let waiters = queues.overtaken(now_ms);
+        let waiters = queues.starved_waiters(now_ms);
         let clients = waiters.iter().map(|waiter| waiter.client).collect();
         let before = std::mem::replace(&mut queues.announced, clients);
         (!waiters.is_empty() || !before.is_empty()).then_some(waiters)
@@ -117,7 +117,7 @@ impl Waiters {
 
 impl KeyspaceListener for Waiters {
     fn is_enabled(&self) -> bool {
-        self.clients.load(SeqCst) > 0
+        self.client_count.load(SeqCst) > 0
     }
 
     fn on_change(&self, range: u32, event: Event<'_>) {
@@ -144,19 +144,19 @@ impl KeyspaceListener for Waiters {
 }
 
 /// A client's place in its queues. Dropping the ticket removes the client.
-pub(super) struct Ticket<'a> {
+pub(super) struct QueueTicket<'a> {
     waiters: &'a Waiters,
     client: ClientId,
     /// The queue for each of the client's keys, in argument order.
     queues: Arc<[QueueId]>,
 }
 
-impl Ticket<'_> {
+impl QueueTicket<'_> {
     /// Whether `elements` in the key at `position` suffice for the waiting clients and this new one.
     pub(super) fn has_spare_element(&self, position: usize, elements: usize, now_ms: u64) -> bool {
         let (mut queues, id) = (self.waiters.queues.lock(), &self.queues[position]);
         let elements = queues.local_share(id, elements, now_ms);
-        queues.has_fewer(id, elements)
+        queues.has_fewer_waiters(id, elements)
     }
 
     /// Whether other nodes may be reserving an element for this client.
@@ -195,10 +195,10 @@ impl Ticket<'_> {
     }
 }
 
-impl Drop for Ticket<'_> {
+impl Drop for QueueTicket<'_> {
     fn drop(&mut self) {
         self.waiters.update(|queues| queues.remove(self.client));
-        self.waiters.clients.fetch_sub(1, SeqCst);
+        self.waiters.client_count.fetch_sub(1, SeqCst);
         for id in self.queues.iter() {
             self.waiters.by_range[id.range as usize].fetch_sub(1, SeqCst);
         }
@@ -215,8 +215,8 @@ pub(super) struct QueueRound<'a> {
 }
 
 impl QueueRound<'_> {
-    /// Claims an idle client for each element in this node's share of `supply`. Until it is released, a claimed client can
-    /// neither leave nor be served from another key.
+    /// Claims an idle client for each element in this node's share of the `supply` available elements. Until it is
+    /// released, a claimed client can neither leave nor be served from another key.
     pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
         let claimed = self.waiters.update(|queues| {
             let count = queues.local_share(&self.queue, supply, now_ms);
@@ -233,7 +233,7 @@ impl QueueRound<'_> {
             return;
         };
         self.waiters.update(|queues| {
-            // Rounds repeat until one finds nothing: a failed pop leaves its element, and `supply` may be an estimate.
+            // Rounds repeat until one finds nothing: a failed pop leaves its element, and element counts may be estimates.
             if reply.is_some() {
                 queues.set_ready(&self.queue);
             }

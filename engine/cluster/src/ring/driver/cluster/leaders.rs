@@ -32,7 +32,7 @@ pub(super) struct Leaders {
     published: Mutex<PublishedState>,
     /// The time of the last refresh, by the monotonic clock.
     refreshed_ms: AtomicU64,
-    /// Whether leadership or timeout slack has changed since the last refresh.
+    /// Whether leadership or the timeout extension (slack) has changed since the last refresh.
     is_stale: AtomicBool,
     /// Non-members that have sent a report since the last announcement. They receive the next one.
     non_members: Mutex<SortedSet<NodeId>>,
@@ -43,7 +43,7 @@ impl Leaders {
         self.non_members.lock().insert(node);
     }
 
-    /// Returns the ranges that this node last announced as leading, and their absent voters.
+    /// Returns the ranges that this node last announced as leading, and their unreachable or removed voters.
     pub fn last_announced(&self) -> (Vec<RangeId>, Vec<NodeId>) {
         let published = self.published.lock();
         let led = published.led.iter().map(|&(range, _)| range);

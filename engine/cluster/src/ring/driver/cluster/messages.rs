@@ -16,7 +16,7 @@ use trilith_store::{Runtime, Storage};
 
 /// The timeout for an ordinary request to another node.
 pub const REQUEST_TIMEOUT_MS: u64 = 1_500;
-/// Time for the transport to send a slack request before this thread becomes busy with the large value.
+/// Time for the transport to send a timeout extension request before this thread becomes busy with the large value.
 const SLACK_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
@@ -121,7 +121,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.notify_members(&PeerMessage::LargeTransfer(bytes as u64));
     }
 
-    /// Repeats the slack request for the largest write in progress.
+    /// Repeats the timeout extension request for the largest write in progress.
     pub fn renew_slack(&self) {
         let largest = self.slack.lock().writes.iter().copied().max();
         if let Some(bytes) = largest {

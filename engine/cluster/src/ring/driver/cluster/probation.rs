@@ -4,24 +4,24 @@
 /// The probation period after a second failure. It doubles with each further failure.
 const FIRST_WAIT_MS: u64 = 5_000;
 const MAX_WAIT_MS: u64 = 600_000;
-/// The failure count is reset once a member has been fit for this long after its probation.
+/// The failure count is reset once a member has been fit to lead for this long after its probation.
 const RESET_AFTER_MS: u64 = 600_000;
 
 /// The recent failures of another member.
 #[derive(Debug, Default)]
 pub(super) struct Probation {
-    pub failures: u32,
-    /// The time since which the member has been reachable and fit.
+    pub failure_count: u32,
+    /// The time since which the member has been reachable and fit to lead.
     fit_since_ms: Option<u64>,
 }
 
 impl Probation {
-    /// Records that the member is reachable and fit. Returns whether a probation period starts.
+    /// Records that the member is reachable and fit to lead. Returns whether a probation period starts.
     pub fn record_fit(&mut self, now_ms: u64) -> bool {
         let has_returned = self.fit_since_ms.is_none();
         let since_ms = *self.fit_since_ms.get_or_insert(now_ms);
         if now_ms >= since_ms + self.wait_ms() + RESET_AFTER_MS {
-            self.failures = 0;
+            self.failure_count = 0;
         }
         has_returned && self.wait_ms() > 0
     }
@@ -29,7 +29,7 @@ impl Probation {
     /// Records that the member is unreachable or unfit. A graceful shutdown is not a failure.
     pub fn record_absent(&mut self, is_failure: bool) {
         if self.fit_since_ms.take().is_some() && is_failure {
-            self.failures += 1;
+            self.failure_count += 1;
         }
     }
 
@@ -38,7 +38,7 @@ impl Probation {
     }
 
     pub fn wait_ms(&self) -> u64 {
-        let doublings = self.failures.checked_sub(2);
+        let doublings = self.failure_count.checked_sub(2);
         doublings.map_or(0, |count| (FIRST_WAIT_MS << count.min(16)).min(MAX_WAIT_MS))
     }
 }
@@ -70,6 +70,6 @@ mod tests {
         assert!(probation.record_fit(1_000));
         assert!(probation.is_waiting(5_999) && !probation.is_waiting(6_000));
         probation.record_fit(606_000);
-        assert_eq!(probation.failures, 0);
+        assert_eq!(probation.failure_count, 0);
     }
 }

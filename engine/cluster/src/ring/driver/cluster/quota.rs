@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use super::Cluster;
 use crate::ring::mux::PeerMessage;
-use trilith_redis::command::{Bounds, METERED_SINCE, Quota};
+use trilith_redis::command::{ApplyParams, METERED_SINCE, Quota};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
@@ -17,31 +17,32 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         Quota::Memory(self.env.store.max_command_bytes().min(others))
     }
 
-    /// Returns the bounds to record in new entries, or `None` while a member supports neither collections nor databases.
-    pub fn bounds(&self) -> Option<Bounds> {
+    /// Returns the quota, limits and semantics to record in new entries, or `None` while a member supports neither
+    /// collections nor databases.
+    pub fn apply_params(&self) -> Option<ApplyParams> {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
             3 => Quota::SavedBytes(self.env.store.max_entry_bytes()),
             _ => return None,
         };
-        Some(Bounds {
+        Some(ApplyParams {
             semantics,
-            ..self.env.store.bounds(quota)
+            ..self.env.store.apply_params(quota)
         })
     }
 
-    /// Returns the bounds for commands that run on an overlay and are logged as effects.
-    pub fn overlay_bounds(&self) -> Bounds {
+    /// Returns the quota, limits and semantics for commands that run on an overlay and are logged as effects.
+    pub fn overlay_params(&self) -> ApplyParams {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
             // An older member stops on an entry that does not fit in its memtable.
             _ => Quota::Memory(self.env.store.max_entry_bytes() as u64),
         };
-        Bounds {
+        ApplyParams {
             semantics,
-            ..self.env.store.bounds(quota)
+            ..self.env.store.apply_params(quota)
         }
     }
 

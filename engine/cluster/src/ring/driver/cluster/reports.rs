@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                 absent.extend(&report.absent_voters);
             }
         }
-        // The meta range is not in the table.
+        // The placement table has no row for the meta range, which needs a leader too.
         (led.len() > map.table.rows().len()).then(|| absent.into_iter().collect())
     }
 
@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             } else if condition.is_some() && member.probation.record_fit(now_ms) {
                 tracing::warn!(
                     node = %format_args!("{node:016x}"),
-                    failures = member.probation.failures,
+                    failures = member.probation.failure_count,
                     wait_s = member.probation.wait_ms() / 1000,
                     "member has failed repeatedly, and has to stay up for a while before it gets its ranges back"
                 );
@@ -137,7 +137,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             let is_fit = is_reachable && condition.is_some_and(Condition::is_fit);
             let reaches_me = |report: &Arc<HealthReport>| report.reaches(self.env.id);
             if is_stalled && is_fit && !reports.get(&node).is_some_and(reaches_me) {
-                peers.eligibility.insert(node, Eligibility::Detached);
+                peers.eligibility.insert(node, Eligibility::ReachedByOthers);
             }
         }
         peers

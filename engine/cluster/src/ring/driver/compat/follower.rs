@@ -104,7 +104,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         if let Some(progress) = self.try_run(executor, batch, range).await? {
             return Ok(progress);
         }
-        let _turn = executor.take_turn(batch.first()).await;
+        let _turn = executor.lock_queue(batch.first()).await;
         let pause = PauseGuard(self.pauses.get(range as usize).ok_or(RETRY)?);
         pause.0.fetch_add(1, Relaxed);
         // A no-op entry as a barrier: once it is applied, so are all in-flight writes.

@@ -21,7 +21,7 @@ pub struct CommandBatch {
 /// The result of a command that is already ordered in the log.
 pub(super) enum PendingResult {
     Done(Response),
-    /// A read that has pinned its state. It runs once the backlog has capacity for its reply.
+    /// A read that has pinned its state. It runs once the response buffer has capacity for its reply.
     Read(Pin<Box<dyn Task<Response>>>),
 }
 
@@ -52,7 +52,7 @@ impl CommandBatch {
     /// Returns the memory used by completed replies that wait for those of earlier commands.
     pub fn buffered_bytes(&self) -> usize {
         let bytes = |result: &PendingResult| match result {
-            PendingResult::Done(Ok(reply)) => reply.held_bytes(),
+            PendingResult::Done(Ok(reply)) => reply.memory_bytes(),
             _ => 0,
         };
         self.pending_results.iter().map(bytes).sum()

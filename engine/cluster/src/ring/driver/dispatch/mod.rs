@@ -1,5 +1,5 @@
-//! Executes a client's batch in order, running consecutive commands according to their [`Route`]. Every command enters the
-//! driver here.
+//! Executes a client's batch in order, in groups of consecutive commands with compatible [`Route`]s. Every command enters
+//! the driver here.
 
 pub mod batch;
 #[cfg(any(test, feature = "mutations"))]
@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::route::{NO_KEY, Route, Router, cross_slot_error};
 use super::{
-    Backlog, Caller, Client, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles,
-    Keyspace, Logs, Response, Rounds, Shards,
+    Caller, Client, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles, Keyspace,
+    Logs, Response, ResponseBuffer, Rounds, Shards,
 };
 use crate::ring::replica::Mutation;
 use batch::{CommandBatch, PendingResult};
@@ -32,13 +32,13 @@ struct Execution<'a> {
     batch: &'a mut CommandBatch,
     consistency: Consistency,
     caller: Caller<'a>,
-    backlog: Backlog,
+    buffer: ResponseBuffer,
 }
 
 impl Execution<'_> {
     /// The index of the first command without a response.
     fn next(&self) -> usize {
-        self.backlog.responses.len()
+        self.buffer.responses.len()
     }
 }
 
@@ -122,8 +122,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             Box::pin(self.eviction.throttle(&batch.commands)).await;
         }
         let mut routes = self.router.route(&batch.commands, consistency);
-        let mut backlog = Backlog::new(client.is_some());
-        backlog.responses.reserve_exact(routes.len());
+        let mut buffer = ResponseBuffer::new(client.is_some());
+        buffer.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
         if batch.has_writes() {
             self.check_client(batch, &caller);
@@ -132,26 +132,26 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             batch,
             consistency,
             caller,
-            backlog,
+            buffer,
         };
-        // A run of commands that can be submitted together finishes before the next one starts.
-        while execution.next() < routes.len() && !execution.backlog.is_full() {
+        // Each group of commands that can be submitted together finishes before the next group starts.
+        while execution.next() < routes.len() && !execution.buffer.is_full() {
             let remaining = &routes[execution.next()..];
-            self.execute_run(&mut execution, remaining).await;
-            // Retry a write that exceeded an entry's quota on an overlay, unless a later command has overtaken it.
-            if let Some(Err(Failure::TooLarge(_))) = execution.backlog.responses.last()
+            self.execute_group(&mut execution, remaining).await;
+            // If a write exceeded an entry's quota, retry it on an overlay, unless a later command has overtaken it.
+            if let Some(Err(Failure::TooLarge(_))) = execution.buffer.responses.last()
                 && let last = execution.next() - 1
                 && execution.batch.pending_results.is_empty()
                 && (self.router).may_fit_overlay(&execution.batch.commands[last], routes[last])
             {
                 routes[last] = Route::SHARED_OVERLAY;
-                execution.backlog.responses.pop();
+                execution.buffer.responses.pop();
             }
         }
         let completed = execution.next();
         execution.batch.commands.drain(..completed);
         execution.batch.is_abandoned = execution.caller.is_disconnected();
-        execution.backlog.responses
+        execution.buffer.responses
     }
 
     /// Whether the client disconnected during an outage, so that a write outside its batch must also be dropped.
@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     /// Executes the next command, together with following commands that can be submitted with it.
-    async fn execute_run(&self, execution: &mut Execution<'_>, routes: &[Route]) {
+    async fn execute_group(&self, execution: &mut Execution<'_>, routes: &[Route]) {
         let (route, consistency, first) = (routes[0], execution.consistency, execution.next());
         let is_disconnected = execution.caller.is_disconnected();
         let can_batch = |next: &&Route| !is_disconnected && route.batches_with(**next);
@@ -202,7 +202,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;
             }
             (.., Route::Overlay { is_slow }) => {
-                let (caller, backlog) = (&execution.caller, &mut execution.backlog);
+                let (caller, backlog) = (&execution.caller, &mut execution.buffer);
                 let (executor, run) = (&self.executor, &commands[..len()]);
                 return Box::pin(executor.execute(run, consistency, is_slow, caller, backlog))
                     .await;
@@ -213,6 +213,6 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             (.., Route::CrossSlot) => Ok(cross_slot_error(&commands[0])),
             (.., Route::NoKey) => Ok(NO_KEY),
         };
-        execution.backlog.push(response);
+        execution.buffer.push(response);
     }
 }

@@ -8,10 +8,10 @@ use super::scatter::ScatteredCommand;
 use super::{Dispatcher, Execution};
 use crate::ring::driver::log::payloads::PayloadEncoder;
 use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES, from_entry};
-use crate::ring::driver::route::{Route, ends_run};
+use crate::ring::driver::route::{Route, ends_group};
 use crate::ring::driver::{Consistency, Failure, Op, Response};
 use crate::ring::ids::RangeId;
-use trilith_redis::command::{Author, Command, PipelineResult, Reply, bounded_payload};
+use trilith_redis::command::{Author, Command, PipelineResult, Reply, payload_with_params};
 use trilith_store::db::Pin;
 use trilith_store::{Runtime, Storage};
 
@@ -30,11 +30,11 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             // Reads before the first write need not wait for the log.
             run = &run[..run.iter().take_while(|command| !command.is_write()).count()];
         }
-        if let Some(last) = run.iter().position(ends_run) {
+        if let Some(last) = run.iter().position(ends_group) {
             run = &run[..=last];
         }
         let is_unsized = |command: &Command| self.may_have_unbounded_reply(command);
-        run = execution.backlog.window(run, is_unsized);
+        run = execution.buffer.window(run, is_unsized);
         let routes = &routes[..run.len()];
         if is_solo && is_write && self.execute_pipeline(execution, routes).await.is_some() {
             return;
@@ -60,10 +60,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     ) -> Option<()> {
         let (log, consistency) = (&self.logs.solo, execution.consistency);
         let run = execution.next()..execution.next() + routes.len();
-        let (batch, bounds) = (&mut *execution.batch, self.cluster.bounds()?);
+        let (batch, params) = (&mut *execution.batch, self.cluster.apply_params()?);
         let range_of = |route: &Route| route.range().unwrap_or_default();
         let ranges = routes.iter().map(range_of);
-        let plan = log.plan(&batch.commands[run.clone()], ranges, bounds)?;
+        let plan = log.plan(&batch.commands[run.clone()], ranges, params)?;
         let pipeline = log.run_pipeline(plan, &mut batch.commands, run.clone(), consistency);
         let (results, pins, time_ms) = pipeline.await?;
         let mut results = results.into_iter();
@@ -86,7 +86,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             };
             match result {
                 PendingResult::Done(response) if batch.pending_results.is_empty() => {
-                    execution.backlog.push(response)
+                    execution.buffer.push(response)
                 }
                 result => batch.pending_results.push_back(result),
             }
@@ -121,25 +121,30 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
 
     async fn execute_operations(&self, execution: &mut Execution<'_>, routes: &[Route]) {
         let (first, consistency) = (execution.next(), execution.consistency);
-        let (caller, backlog) = (&execution.caller, &mut execution.backlog);
+        let (caller, backlog) = (&execution.caller, &mut execution.buffer);
         let commands = &execution.batch.commands[first..][..routes.len()];
         let routed = || commands.iter().zip(routes).enumerate();
         let all_scattered: Vec<ScatteredCommand> = routed()
             .filter(|(_, (_, route))| **route == Route::Scatter)
             .map(|(index, (command, _))| ScatteredCommand::split(index, command))
             .collect();
-        let owners = all_scattered.iter().flat_map(ScatteredCommand::owners);
-        backlog.begin_run(commands.len(), owners.collect());
-        // The parts of scattered commands are numbered after the whole commands.
+        let owners = all_scattered
+            .iter()
+            .flat_map(ScatteredCommand::command_indexes);
+        backlog.begin_group(commands.len(), owners.collect());
+        // The operations of scattered commands' parts are numbered after those of the unsplit commands.
         let (mut scattered, mut next_part) = (all_scattered.iter(), commands.len());
-        let (mut ops, bounds) = (Vec::with_capacity(commands.len()), self.cluster.bounds());
+        let (mut ops, params) = (
+            Vec::with_capacity(commands.len()),
+            self.cluster.apply_params(),
+        );
         let is_one_range = routes.iter().all(|route| *route == routes[0]);
         let mut encoder = PayloadEncoder::new(commands, is_one_range);
         for (index, (command, route)) in routed() {
             if let Route::Range(range) = *route {
                 let payload =
-                    || Author::attach(consistency.author, encoder.encode(command, bounds));
-                match self.rounds.operation(range, command, bounds, payload) {
+                    || Author::attach(consistency.author, encoder.encode(command, params));
+                match self.rounds.operation(range, command, params, payload) {
                     Ok(op) => ops.push(Op { index, ..op }),
                     Err(reply) => backlog.set(index, Ok(reply)),
                 }
@@ -175,11 +180,11 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         command: &'a ScatteredCommand,
         author: Option<Author>,
     ) -> Result<Vec<Op<'a>>, Reply> {
-        let (bounds, is_atomic) = (self.cluster.bounds(), self.cluster.is_single_node());
+        let (params, is_atomic) = (self.cluster.apply_params(), self.cluster.is_single_node());
         let mut ops = Vec::with_capacity(command.parts.len());
         for part in &command.parts {
-            let payload = || Author::attach(author, bounded_payload(&part.command, bounds));
-            ops.push((self.rounds).operation(part.range, &part.command, bounds, payload)?);
+            let payload = || Author::attach(author, payload_with_params(&part.command, params));
+            ops.push((self.rounds).operation(part.range, &part.command, params, payload)?);
         }
         if is_atomic && ops.iter().map(|op| op.payload.len()).sum::<usize>() > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_LIMIT);

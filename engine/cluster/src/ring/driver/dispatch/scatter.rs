@@ -47,7 +47,7 @@ impl ScatteredCommand {
     }
 
     /// For each part, the command's index in its batch.
-    pub(super) fn owners(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn command_indexes(&self) -> impl Iterator<Item = usize> {
         std::iter::repeat_n(self.index, self.parts.len())
     }
 

@@ -9,7 +9,7 @@ use crate::ring::trace::Event;
 impl Counters {
     pub fn record_alert(&self, range: RangeId, effect: &Effect) {
         match effect {
-            Effect::WriteLost { entries, .. } => {
+            Effect::SaveLostWrites { entries, .. } => {
                 let writes = entries.len();
                 self.lost_writes.add(writes as u64);
                 tracing::warn!(
@@ -27,8 +27,8 @@ impl Counters {
                     "replica differs from the majority and will be rebuilt; check that node's disk and memory"
                 );
             }
-            Effect::Trace(Event::Undecided { .. }) => {
-                self.undecided_ranges.add(1);
+            Effect::Trace(Event::ScrubInconclusive { .. }) => {
+                self.inconclusive_scrubs.add(1);
                 tracing::error!(
                     range = %range_name(range),
                     "replicas differ and no majority agrees; compare the range with a backup"
@@ -64,12 +64,12 @@ mod tests {
         for event in [
             Event::Mismatch { node, at: 7 },
             Event::Mismatch { node, at: 9 },
-            Event::Undecided { at: 9 },
+            Event::ScrubInconclusive { at: 9 },
             Event::Destroyed,
         ] {
             counters.record_alert(3, &Effect::Trace(event));
         }
         assert_eq!(counters.replaced_replicas.get(), 2);
-        assert_eq!(counters.undecided_ranges.get(), 1);
+        assert_eq!(counters.inconclusive_scrubs.get(), 1);
     }
 }

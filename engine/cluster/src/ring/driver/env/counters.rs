@@ -30,7 +30,7 @@ pub struct Counters {
     pub unknown: Counter,
     pub snapshots: Counter,
     pub replaced_replicas: Counter,
-    pub undecided_ranges: Counter,
+    pub inconclusive_scrubs: Counter,
     pub lost_writes: Counter,
     pub hits: Counter,
     pub misses: Counter,
@@ -77,7 +77,7 @@ pub struct DriverStats {
     /// Replicas of locally led ranges that were replaced because their state differed from the majority's.
     pub replaced_replicas: u64,
     /// Times that the replicas of a locally led range differed with no majority, so that none was replaced.
-    pub undecided_ranges: u64,
+    pub inconclusive_scrubs: u64,
     /// Writes that this node had accepted and that were later discarded from their range's log.
     pub lost_writes: u64,
 }
@@ -91,7 +91,7 @@ impl Counters {
                 keys_with_deadline: commands.keys_with_deadline(),
                 hits: self.hits.get(),
                 misses: self.misses.get(),
-                expired: commands.expired(),
+                expired: commands.expired_keys(),
                 db: db.stats(),
             },
             elections: self.elections.get(),
@@ -103,7 +103,7 @@ impl Counters {
             snapshots: self.snapshots.get(),
             retained_wal_bytes: store.ranges().retained_log_bytes(),
             replaced_replicas: self.replaced_replicas.get(),
-            undecided_ranges: self.undecided_ranges.get(),
+            inconclusive_scrubs: self.inconclusive_scrubs.get(),
             lost_writes: self.lost_writes.get(),
         }
     }

@@ -1,4 +1,4 @@
-//! Bounds the memory of the commands that are in progress.
+//! Limits the memory of the commands that are in progress.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 

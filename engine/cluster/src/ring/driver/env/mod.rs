@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.spawn_boxed(Box::pin(work));
     }
 
-    /// Not generic over the work, so that the runtime's `spawn` is compiled once.
+    /// Not generic over the future's type, so that the runtime's `spawn` is compiled once.
     fn spawn_boxed(&self, mut work: Pin<Box<dyn Task>>) {
         if poll_once(&mut work).is_none() {
             self.runtime.spawn(Work::Ring, work);

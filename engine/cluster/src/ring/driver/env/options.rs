@@ -160,8 +160,8 @@ pub struct HealthOptions {
     /// The history of starts on the data directory, including this one; see
     /// [`OpenedStore::record_start`](crate::ring::driver::OpenedStore::record_start). Empty if the host does not persist it.
     pub lineage: Lineage,
-    /// The last result of [`Driver::sightings`](crate::ring::driver::Driver::sightings) before this start.
-    pub sightings: SortedMap<NodeId, LastSeenRun>,
+    /// The last result of [`Driver::last_seen_runs`](crate::ring::driver::Driver::last_seen_runs) before this start.
+    pub last_seen_runs: SortedMap<NodeId, LastSeenRun>,
     /// How long one disk operation may take before the disk counts as stalled.
     pub stall_timeout: Duration,
 }
@@ -171,7 +171,7 @@ impl Default for HealthOptions {
         Self {
             replaces_predecessor: false,
             lineage: Lineage::default(),
-            sightings: SortedMap::new(),
+            last_seen_runs: SortedMap::new(),
             stall_timeout: Duration::from_secs(5),
         }
     }

@@ -53,7 +53,7 @@ impl Outages {
         self.is_suspended(now_ms) || since_ms < self.resumed_ms.load(Relaxed)
     }
 
-    /// Returns how much of the last suspension, which lasted `pause_ms`, can have been after `since_ms`.
+    /// Returns how much of the last suspension, which lasted `pause_ms`, may lie after `since_ms`.
     pub fn suspended_since_ms(&self, since_ms: u64, pause_ms: u64, now_ms: u64) -> u64 {
         let resumed_ms = match self.is_suspended(now_ms) {
             true => now_ms,

@@ -45,8 +45,8 @@ impl Evictor {
 impl<S: Storage, R: Runtime> Eviction<S, R> {
     /// Returns the bytes that this node must evict, if any, and the ranges that it leads.
     ///
-    /// Those ranges keep their share of the limit. Otherwise the first leader to detect the excess would evict for all the
-    /// others, until its own ranges were empty.
+    /// Those ranges are shrunk only to their proportional share of the limit. Otherwise the first leader to detect the
+    /// excess would evict for all the others, until its own ranges were empty.
     pub(super) fn excess(&self) -> Option<(u64, Vec<u16>)> {
         let (limit, total) = (self.limit().bytes, self.data_bytes());
         if limit == 0 || total <= limit || !self.can_evict() {
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let share = limit.saturating_mul(led.len() as u64) / replica_count.max(1) as u64;
         let is_volatile = self.limit().policy.is_volatile();
         let bytes = match is_volatile && total > percent(limit, DELAY_DATA_PERCENT) {
-            // The other leaders may have no keys with a TTL.
+            // Evict the whole excess, because the other leaders may have no keys with a TTL.
             true => total - limit,
             false => (total - limit).min(led_bytes.saturating_sub(share)),
         };
@@ -98,8 +98,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let mut namespaces = Vec::new();
         for &range in led {
             let all = self.env.store.ranges().counts(range.into());
-            let census = self.env.store.census(range).await?;
-            for (database, counts) in (0..).zip(census.database_counts(all)) {
+            let range_meta = self.env.store.range_meta(range).await?;
+            for (database, counts) in (0..).zip(range_meta.database_counts(all)) {
                 let candidates = match policy.is_volatile() {
                     true => counts.with_deadline,
                     false => counts.keys,
@@ -116,8 +116,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let (ranges, mut name_bytes) = (self.env.store.ranges(), 0);
         let pin = ranges.pin();
         for (index, victim) in victims.iter().enumerate() {
-            let key = internal_key(victim.home, &victim.key);
-            let mut records = ranges.lookups(pin.seq());
+            let key = internal_key(victim.namespace, &victim.key);
+            let mut records = ranges.reader(pin.seq());
             bytes = bytes.saturating_sub(records.run(|state| stored_size(state, &key)).await?);
             name_bytes += key.len();
             if bytes == 0 || name_bytes > MAX_NAME_BYTES {
@@ -142,13 +142,15 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             evictor.from_ms = 0;
         }
         let from_ms = evictor.from_ms;
-        let victims = store.soonest_victims(namespaces, from_ms, count).await?;
+        let victims = store
+            .victims_by_deadline(namespaces, from_ms, count)
+            .await?;
         if from_ms == 0 {
             let took_ms = self.env.now_ms() - start_ms;
             evictor.rescan_at_ms = start_ms + took_ms * RESCAN_INTERVAL_FACTOR;
         }
-        // Only the first victim is certain to be evicted.
-        evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
+        // Resume at the first victim's deadline, because only that victim is certain to be evicted.
+        evictor.from_ms = victims.first().map_or(0, |victim| victim.indexed_ms);
         Ok(victims)
     }
 }
@@ -156,8 +158,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 fn eviction_ops<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
     let mut by_namespace: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
-        let keys = by_namespace.entry(victim.home).or_default();
-        keys.push((victim.listed_ms, victim.key));
+        let keys = by_namespace.entry(victim.namespace).or_default();
+        keys.push((victim.indexed_ms, victim.key));
     }
     let entry = |(Namespace { range, database }, keys): (Namespace, Vec<_>)| {
         Op::write(range.into(), evict_payload(database, &keys))

@@ -20,8 +20,8 @@ use super::{Cluster, DataLimit, Env, EvictionPolicy, Handles, Logs, Shards};
 const DELAY_DATA_PERCENT: u64 = 106;
 /// A full compaction starts when the SSTables exceed this percentage of the limit.
 const COMPACT_TABLES_PERCENT: u64 = 125;
-/// Writes are throttled while a full compaction runs and the SSTables exceed this percentage. A merge may need the excess
-/// again for its outputs.
+/// Writes are throttled while a full compaction runs and the SSTables exceed this percentage of the limit. The compaction's
+/// output may temporarily need as much space again as the excess.
 const DELAY_TABLES_PERCENT: u64 = 133;
 /// Flushes and compactions are sized as if the limit were at least this large.
 const MIN_SPACE_BYTES: u64 = 32 << 20;

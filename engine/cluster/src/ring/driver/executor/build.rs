@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use trilith_redis::archive::rdb::Piece;
 use trilith_redis::collection::{
-    ChunkKey, ChunkWrites, Chunks, Context, Draft, MapDraft, Merge, Namespace, Page, ReadPages,
-    StoredValue, Type,
+    ChunkKey, ChunkWrites, Chunks, Context, MapBuilder, Merge, Namespace, Page, ReadPages,
+    StoredValue, Type, ValueBuilder,
 };
 use trilith_redis::command::{
     BuildIncrement, BuildInput, BuildPlan, BuildStamp, BuiltValue, ListOrder, Reply, STAMP_CHUNK,
@@ -47,7 +47,7 @@ struct Builder<'a, S: Storage, R: Runtime> {
     pin: Pin<S, R>,
     written: WrittenChunks,
     sources: Vec<(Namespace, Bytes)>,
-    draft: Draft,
+    value: ValueBuilder,
     stamp: BuildStamp,
 }
 
@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
         }
     }
 
-    /// Builds a value. The sweep removes the value unless it is linked to a key before `owner` releases its hold.
+    /// Builds a value. The sweep removes the value unless it is linked to a key before `owner` releases its key hold.
     pub(super) async fn build(
         self: Arc<Self>,
         plan: BuildPlan,
@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
             pin,
             written: plan.written,
             sources: plan.sources,
-            draft: Draft {
+            value: ValueBuilder {
                 kind: plan.kind,
                 context,
                 id: 0,
@@ -94,25 +94,25 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
             },
             stamp: BuildStamp {
                 owner,
-                increments: 0,
+                increment_count: 0,
             },
         };
         builder.log_increment(Vec::new()).await?;
         let filled = match (plan.content, plan.kind) {
-            (BuildInput::Chunks(home, header), _) => builder.copy(home, header).await,
+            (BuildInput::Chunks(namespace, header), _) => builder.copy(namespace, header).await,
             (BuildInput::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
                 builder.fill_map(pages, merge).await
             }
             (BuildInput::Sorted(pages, order), _) => builder.fill_sorted(pages, &order).await,
             (BuildInput::Pages(pages, _), _) => builder.fill_sequence(pages).await,
         };
-        let draft = match filled {
+        let value = match filled {
             Err(BuildError::InvalidElement) => None,
-            result => result.map(|()| Some(builder.draft))?,
+            result => result.map(|()| Some(builder.value))?,
         };
         Ok(BuiltValue {
             fingerprint: plan.fingerprint,
-            draft,
+            value,
             stamp: builder.stamp,
         })
     }
@@ -121,7 +121,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
 impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     /// The target size of a log entry. Other writes wait while the entry is applied.
     fn target_entry_bytes(&self) -> u64 {
-        self.draft.context.limits.increment_bytes() / 4
+        self.value.context.limits.increment_bytes() / 4
     }
 
     async fn copy(&mut self, namespace: Namespace, header: StoredValue) -> Result<(), BuildError> {
@@ -148,7 +148,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             drop(records);
             self.log_increment(chunks).await?;
         }
-        self.draft.record = Some(header.with_id(self.draft.id));
+        self.value.record = Some(header.with_id(self.value.id));
         let written = std::mem::take(&mut self.written);
         self.log_increment(written.into_writes()).await
     }
@@ -156,7 +156,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     async fn fill_sequence(&mut self, mut reader: Box<dyn ReadPages>) -> Result<(), BuildError> {
         let (mut pages, mut cost) = (Vec::new(), 0);
         while let Some(page) = self.read_page(&mut *reader).await? {
-            cost += page.cost();
+            cost += page.memory_cost();
             pages.push(page);
             if cost >= self.target_entry_bytes() {
                 self.append(&std::mem::take(&mut pages)).await?;
@@ -199,10 +199,10 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     }
 
     async fn append(&mut self, pages: &[Page]) -> Result<(), BuildError> {
-        let mut draft = self.draft.clone();
+        let mut draft = self.value.clone();
         self.extend(&mut |chunks| draft.append(chunks, pages))
             .await?;
-        self.draft = draft;
+        self.value = draft;
         Ok(())
     }
 
@@ -211,7 +211,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         mut reader: Box<dyn ReadPages>,
         merge: Option<Merge>,
     ) -> Result<(), BuildError> {
-        let mut map = MapDraft::new(self.draft.clone());
+        let mut map = MapBuilder::new(self.value.clone());
         let (mut by_hash, mut by_score) = (self.sorter(), self.sorter());
         while let Some(page) = self.read_page(&mut *reader).await? {
             map.entries(&page, |key, value| by_hash.push(key, &[value]));
@@ -242,7 +242,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
                 .await?;
         }
         let chunks;
-        (self.draft, chunks) = map.finish().map_err(Abort::into_error)?;
+        (self.value, chunks) = map.finish().map_err(Abort::into_error)?;
         self.log_increment(chunks).await
     }
 
@@ -256,7 +256,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     async fn next_distinct(
         &self,
         sorted: &mut SortedRecords<'_, S>,
-        map: &MapDraft,
+        map: &MapBuilder,
         merge: Option<Merge>,
     ) -> Result<Option<Vec<(Bytes, Bytes)>>, BuildError> {
         self.yield_and_check().await?;
@@ -278,18 +278,18 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
 
     async fn read_page(&self, reader: &mut dyn ReadPages) -> Result<Option<Page>, BuildError> {
         self.yield_and_check().await?;
-        let mut pinned = self.runner.env.store.ranges().lookups(self.pin.seq());
+        let mut pinned = self.runner.env.store.ranges().reader(self.pin.seq());
         let page = pinned.run(|chunks| reader(&self.written.over(chunks)));
         Ok(page.await?)
     }
 
     /// Logs the chunks that `increment` derives from the chunks logged so far.
     async fn extend(&mut self, increment: &mut IncrementFn<'_>) -> Result<(), BuildError> {
-        let (ranges, home) = (self.runner.env.store.ranges(), self.draft.context.namespace);
+        let (ranges, namespace) = (self.runner.env.store.ranges(), self.value.context.namespace);
         let pin = ranges.pin();
-        let chunks = (ranges.lookups(pin.seq()))
+        let chunks = (ranges.reader(pin.seq()))
             .run(|chunks| {
-                let is_current = self.stamp.is_current(chunks, home, self.draft.id)?;
+                let is_current = self.stamp.is_current(chunks, namespace, self.value.id)?;
                 is_current.then(|| increment(chunks)).transpose()
             })
             .await?;
@@ -300,23 +300,23 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
 
     async fn log_increment(&mut self, chunks: ChunkWrites) -> Result<(), BuildError> {
         self.yield_and_check().await?;
-        let Namespace { range, database } = self.draft.context.namespace;
+        let Namespace { range, database } = self.value.context.namespace;
         let payload = build_increment_payload(&BuildIncrement {
             database,
-            id: self.draft.id,
+            id: self.value.id,
             stamp: self.stamp,
             chunks,
         });
         let op = Op::write(range.into(), payload);
         match Box::pin(self.runner.rounds.run_one(op, Consistency::default())).await {
-            Ok(Reply::Int(id @ 1..)) => self.draft.id = id.unsigned_abs(),
+            Ok(Reply::Int(id @ 1..)) => self.value.id = id.unsigned_abs(),
             Ok(reply) if !reply.is_error() => return Err(BuildError::Invalidated),
             Err(Failure::Unknown) => return Err(BuildError::Invalidated),
             error => return Err(BuildError::Failed(into_reply(error))),
         }
-        self.stamp.increments += 1;
-        // Writes that were in flight when the hold was taken are applied during the first increments.
-        let must_check = self.stamp.increments.is_power_of_two();
+        self.stamp.increment_count += 1;
+        // Check the sources often at first, when writes that were in flight before the key hold are applied.
+        let must_check = self.stamp.increment_count.is_power_of_two();
         match must_check && Box::pin(self.has_source_changed()).await? {
             true => Err(BuildError::Invalidated),
             false => Ok(()),
@@ -328,7 +328,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let BuildRunner { env, shards, .. } = self.runner;
         env.runtime.breathe().await;
         let may_continue = env.store.key_holds().has_owner(self.stamp.owner)
-            && shards.leads(self.draft.context.namespace.range.into())
+            && shards.leads(self.value.context.namespace.range.into())
             && env.stop_reason().is_none();
         may_continue.then_some(()).ok_or(BuildError::Invalidated)
     }
@@ -339,7 +339,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         for (home, key) in &self.sources {
             let (key, mut records) = (internal_key(*home, key), Vec::new());
             for seq in [self.pin.seq(), current.seq()] {
-                let record = ranges.lookups(seq).run(|state| state.get(&key)).await?;
+                let record = ranges.reader(seq).run(|state| state.get(&key)).await?;
                 records.push(record.map(|(bytes, _)| bytes));
             }
             if records[0] != records[1] {

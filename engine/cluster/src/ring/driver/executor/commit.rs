@@ -7,7 +7,7 @@ use crate::ring::driver::log::{RangeLog, ReadPoint};
 use crate::ring::driver::response::{JobError, RETRY};
 use crate::ring::ids::RangeId;
 use crate::ring::replica::Mutation;
-use trilith_redis::command::{Command, Receipt, read_set_holds};
+use trilith_redis::command::{Command, Receipt, is_read_set_valid};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
@@ -72,12 +72,12 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         // A replica's write gate admits only one holder and has no queue, unlike the single node's gate.
         let _turn = match log {
             RangeLog::Solo(_) => None,
-            RangeLog::Replicated(_) => self.take_turn(batch.first()).await,
+            RangeLog::Replicated(_) => self.lock_queue(batch.first()).await,
         };
         let exclusive = log.exclusive(ranges).await?;
         let (now, time_ms) = (&exclusive.point, exclusive.point.time_ms);
         for job in batch.0 {
-            // The origin has already retried a late job, or has reported the failure to its client.
+            // Skip a job past its deadline: the forwarding node has already retried it, or reported the failure.
             let is_late = !log.is_solo() && self.deadline_ms(job, ranges[0]) <= self.env.now_ms();
             let is_outdated = (job.origin).is_some_and(|origin| Some(origin.term) != now.term);
             if is_late || is_outdated {
@@ -118,7 +118,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         ranges: &[RangeId],
     ) -> Result<Option<(ReadPoint, RunOutput)>, JobError> {
         let start = log.read_point(ranges, batch.consistency()).await?;
-        // A solo log can detect any intervening write. On a replicated log, the run must record its read set.
+        // A single-replica log can detect any intervening write. On a replicated log, the run must record its read set.
         let speculative_range = (!log.is_solo()).then(|| ranges[0]);
         let output = self.run(batch, start.time_ms, speculative_range).await?;
         // A read set cannot cover a keyspace-wide command, so a run that reaches one is discarded.
@@ -130,8 +130,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let (start, output) = run;
         // `WATCH`, scans and key counts are exact only while no write is being applied.
         let is_isolated = !output.has_used_all_keys && !batch.commands().any(Command::has_watches);
-        // A leader logs an expiry with its write gate closed (rule 11), and its state may have been replaced in a later
-        // term.
+        // On a replicated log, the run is not final if it saw an expired key, which must be logged with the write gate
+        // closed (rule 11), or if the term has changed, because the state may have been replaced.
         let is_current = |term| {
             output.effects.expired_in.is_empty() && self.shards.term_as_leader(range) == Some(term)
         };
@@ -156,7 +156,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
         let mut overlay = self.env.store.overlay();
         let is_unchanged =
-            overlay.run_on_records(|records| read_set_holds(read_set, records, now.time_ms));
+            overlay.run_on_records(|records| is_read_set_valid(read_set, records, now.time_ms));
         Ok(is_unchanged.await?)
     }
 
@@ -180,7 +180,7 @@ fn should_speculate(batch: JobBatch<'_>, is_solo: bool) -> bool {
     let Some(command) = batch.large_command() else {
         return batch.first().is_slow;
     };
-    // A large command records no read set. A write that declares all of its keys is bounded by its quota, so a second run
-    // would cost more than speculation saves.
+    // A large command records no read set, so only a single-replica log can validate its run. A write that declares all of
+    // its keys is limited by its quota, so a second run would cost more than speculation saves.
     is_solo && (!command.is_write() || command.has_scans() || command.touches_any_range())
 }

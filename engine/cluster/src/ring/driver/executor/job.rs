@@ -75,7 +75,7 @@ pub struct Progress {
 /// The state of a slow job across runs.
 #[derive(Default)]
 pub struct SlowJob {
-    /// The owner ID of the job's hold, assigned at its first build.
+    /// The owner ID of the job's hold on its source keys, assigned at its first build.
     pub owner: Option<u64>,
     /// The random seed, shared by all runs so that they compute the same plans.
     pub seed: Option<u64>,

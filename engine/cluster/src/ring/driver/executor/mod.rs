@@ -27,8 +27,8 @@ use super::response::{JobError, NOT_UPGRADED};
 use super::rounds::retry::Attempts;
 use super::route::{Route, cross_slot_error, range_of};
 use super::{
-    Backlog, Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, RemotePages, Rounds,
-    Shards, Watches,
+    Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, RemotePages, ResponseBuffer,
+    Rounds, Shards, Watches,
 };
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
@@ -44,7 +44,7 @@ use trilith_store::{Runtime, Storage};
 struct Queue {
     jobs: Mutex<Vec<Arc<Job>>>,
     /// A FIFO lock whose holder runs all queued jobs.
-    turns: FifoLock,
+    run_lock: FifoLock,
 }
 
 /// Boxes a task to erase its type. Otherwise the callers' futures would be nested too deeply for the compiler.
@@ -97,18 +97,18 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
     }
 
-    /// Executes commands in order until the backlog is full. With `is_slow`, the first command starts as a slow job.
+    /// Executes commands in order until the response buffer is full. With `is_slow`, the first command starts as a slow job.
     pub async fn execute(
         self: &Arc<Self>,
         mut commands: &[Command],
         consistency: Consistency,
         mut is_slow: bool,
         caller: &Caller<'_>,
-        backlog: &mut Backlog,
+        buffer: &mut ResponseBuffer,
     ) {
         let mut attempts = self.first_attempt(is_slow);
         while let [first, others @ ..] = commands
-            && !backlog.is_full()
+            && !buffer.is_full()
         {
             // A node may join, or a leader change, between two attempts.
             let can_span = self.logs.can_span_ranges(consistency);
@@ -116,19 +116,19 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             let has_same_scope =
                 |next: &&Command| !is_slow && (can_span || self.scope_of(next, false) == scope);
             let job = &commands[..=others.iter().take_while(has_same_scope).count()];
-            let before = backlog.responses.len();
+            let before = buffer.responses.len();
             // A slow job may run for as long as its own limit allows.
             let deadline = self.rounds.next_deadline(&attempts, caller);
             let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
             let result = match (scope, deadline) {
                 (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
                 (_, Err(failure)) => {
-                    job.iter().for_each(|_| backlog.push(Err(failure.clone())));
+                    job.iter().for_each(|_| buffer.push(Err(failure.clone())));
                     Ok(Progress::default())
                 }
                 (Ok(KeyScope::Range(range)), _) if self.compat.must_log(first) => {
                     let logged = Box::pin(self.compat.log_watched(range, first, consistency));
-                    backlog.push(logged.await);
+                    buffer.push(logged.await);
                     Ok(Progress::default())
                 }
                 (Ok(KeyScope::Range(range)), Ok(deadline_ms))
@@ -144,18 +144,18 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             };
             match result {
                 Ok(progress) => {
-                    (progress.replies.into_iter()).for_each(|reply| backlog.push(Ok(reply)));
+                    (progress.replies.into_iter()).for_each(|reply| buffer.push(Ok(reply)));
                     is_slow = progress.is_slow;
                 }
                 Err(outcome) => {
                     let Some(response) = self.rounds.retry(&outcome, &mut attempts).await else {
                         continue;
                     };
-                    job.iter().for_each(|_| backlog.push(response.clone()));
+                    job.iter().for_each(|_| buffer.push(response.clone()));
                     is_slow = false;
                 }
             }
-            commands = &commands[backlog.responses.len() - before..];
+            commands = &commands[buffer.responses.len() - before..];
             attempts = self.first_attempt(is_slow);
         }
     }
@@ -204,7 +204,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             queue.jobs.lock().push(Arc::clone(job));
             // Yield, so that jobs queued by other tasks can share the entry.
             self.env.runtime.let_others_go().await;
-            let _turn = queue.turns.acquire().await;
+            let _turn = queue.run_lock.acquire().await;
             let jobs = (!job.is_finished()).then(|| std::mem::take(&mut *queue.jobs.lock()));
             if let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) {
                 boxed(self.run_jobs(JobBatch(&jobs))).await;
@@ -224,8 +224,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     }
 
     /// Acquires the queue's lock for a slow job. Other jobs already run under that lock.
-    pub async fn take_turn(&self, job: &Job) -> Option<FifoGuard<'_>> {
+    pub async fn lock_queue(&self, job: &Job) -> Option<FifoGuard<'_>> {
         let queue = self.queue(job.scope).filter(|_| job.is_slow)?;
-        Some(queue.turns.acquire().await)
+        Some(queue.run_lock.acquire().await)
     }
 }

@@ -38,14 +38,14 @@ pub struct RunOutput {
     pub(super) has_used_all_keys: bool,
     pub(super) builds: Option<Box<BuildState>>,
     pub(super) search: Option<Box<Search>>,
-    /// The owner of a hold that blocked a command.
+    /// The owner of a key hold that blocked a command.
     pub(super) held_by: Option<u64>,
 }
 
 impl RunOutput {
     /// Moves the results of a run out of its `State`.
     fn finish(&mut self, state: &mut State<'_>, authors: &[(Author, Range<usize>)]) {
-        self.effects.expired_in = std::mem::take(&mut state.expired_in);
+        self.effects.expired_in = std::mem::take(&mut state.ranges_with_expired);
         self.effects.payloads = effect_payloads(state, authors);
         (self.builds, self.search) = (state.builds.take(), state.take_search());
     }
@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let (job, env) = (batch.first(), &self.env);
         let seed = (job.slow.lock().seed).unwrap_or_else(|| env.runtime.seed());
         let scope = Scope {
-            bounds: self.cluster.overlay_bounds(),
+            params: self.cluster.overlay_params(),
             // The AOF may be enabled on a replica by the time that it applies the effects.
             has_journal: true,
             logs_effects: true,
@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let mut calls = ScriptContext::new(&mut state, env.mode, can_span, scanner);
         calls.set_speculative(is_speculative);
         if holds.has_any() && first.slow.lock().waits_for_holds() {
-            calls.set_held(&is_held);
+            calls.set_write_blocked(&is_held);
         }
         let deadline = env.runtime.monotonic() + MAX_BATCH_TIME;
         let mut output = RunOutput::default();

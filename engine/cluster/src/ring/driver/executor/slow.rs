@@ -22,8 +22,8 @@ const MAX_UNUSED_BUILDS: usize = 3;
 const BACKOFF_MS: u64 = 5;
 
 impl SlowJob {
-    /// Whether the job waits for holds. It waits only once, to avoid starvation, and never while it owns a hold, to avoid
-    /// deadlock.
+    /// Whether the job waits for other builds' key holds. It waits only once, to avoid starvation, and never while it owns
+    /// a hold, to avoid deadlock.
     pub fn waits_for_holds(&self) -> bool {
         !self.has_waited_for_hold && self.owner.is_none()
     }
@@ -60,7 +60,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     mut sources,
                     task,
                 } => {
-                    // The plan also depends on other keys if, for example, the transaction has renamed its source.
+                    // After an unused build, hold all of the command's keys: the plan also depends on other keys if, for
+                    // example, the transaction has renamed its source.
                     if job.slow.lock().unused_builds > 0 {
                         sources.extend(job.commands[0].keys().cloned());
                     }

@@ -55,7 +55,8 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
     pub async fn await_garbage_collection(&self) -> Result<()> {
         let (env, deadline_ms) = (&self.env, self.env.now_ms() + MAX_SWEEP_WAIT_MS);
         for range in 0..env.mode.range_count() {
-            while env.now_ms() < deadline_ms && env.store.census(range).await?.garbage > 0 {
+            while env.now_ms() < deadline_ms && env.store.range_meta(range).await?.garbage_count > 0
+            {
                 env.sleep_ms(50).await;
             }
         }
@@ -76,8 +77,8 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         let from_ms = commands.begin_sweep();
         let this = Arc::clone(self);
         self.env.spawn(async move {
-            // Wait for the current apply: an atomic batch records its deadlines before it is visible, and no later sweep
-            // would look for them. An error here stops the node.
+            // Wait until the current batch is applied: it records its expiry deadlines before its keys are visible, so this
+            // sweep could miss them, and no later sweep would look for them. An error here stops the node.
             drop(this.env.store.ranges().begin_apply().await);
             for range in this.shards.led_ranges() {
                 if let Some(next_ms) = this.sweep_range(range, from_ms).await {

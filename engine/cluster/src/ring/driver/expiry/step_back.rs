@@ -10,7 +10,7 @@ use crate::ring::store::SweepCursor;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Expiry<S, R> {
-    /// Starts a backward clock step in every range whose clock is paused for one.
+    /// Starts a backward clock step in every range whose clock is frozen while it waits for one.
     pub fn step_clocks_back(self: &Arc<Self>) {
         let ahead = self.logs.solo.advance_clocks();
         if self.env.store.transient_error().is_some() {
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
                 (self.env.store).next_expirations(range, &mut cursor, pause.time_ms, false);
             let (payloads, _) = expired.await?;
             if (payloads.is_empty() && is_full_scan) || skips_sweep {
-                self.shards.input(range, Input::StepBack(pause));
+                self.shards.input(range, Input::StepClockBack(pause));
                 // The next deadline, recorded under the old clock, may now lie far in the future.
                 self.env.store.commands().record_deadline(0);
                 break;

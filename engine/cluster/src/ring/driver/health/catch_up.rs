@@ -23,7 +23,7 @@ pub(super) struct CatchUp {
     /// Incremented whenever the replicas fall behind.
     generation: AtomicU64,
     /// One more than the last generation in which the replicas caught up.
-    confirmed: AtomicU64,
+    confirmed_generation: AtomicU64,
     is_running: AtomicBool,
 }
 
@@ -39,9 +39,11 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let generation = self.catch_up.generation.load(SeqCst);
         // A single node applies its log before it serves clients.
         if view.is_single_node() && self.shards.leads(META) {
-            self.catch_up.confirmed.store(generation + 1, SeqCst);
+            self.catch_up
+                .confirmed_generation
+                .store(generation + 1, SeqCst);
         }
-        if self.catch_up.confirmed.load(SeqCst) > generation {
+        if self.catch_up.confirmed_generation.load(SeqCst) > generation {
             return true;
         }
         if !view.is_single_node() && !self.catch_up.is_running.swap(true, SeqCst) {
@@ -56,7 +58,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             let ranges = self.shards.select(&|_| true);
             self.env.runtime.spawn(Work::Ring, async move {
                 if task.run(ranges).await {
-                    state.confirmed.fetch_max(generation + 1, SeqCst);
+                    state.confirmed_generation.fetch_max(generation + 1, SeqCst);
                 }
                 state.is_running.store(false, SeqCst);
             });
@@ -83,7 +85,7 @@ impl<S: Storage, R: Runtime> CatchUpTask<S, R> {
             has_current_map = has_current_map || self.admin.confirm_map().await;
             self.track_unavailable(&ranges);
             if has_current_map || self.has_timed_out(META) {
-                ranges = self.admin.lagging(ranges).await;
+                ranges = self.admin.lagging_ranges(ranges).await;
                 self.track_unavailable(&ranges);
                 let is_map_resolved = has_current_map || self.has_timed_out(META);
                 if is_map_resolved && ranges.iter().all(|&range| self.has_timed_out(range)) {

@@ -23,7 +23,7 @@ pub enum Cause {
     /// The member that this node replaces.
     Predecessor(Predecessor),
     /// The node reaches no majority. Holds the node counts.
-    Minority(Majority),
+    Minority(NodeCounts),
     /// A leader that other members can reach, but this node cannot.
     Unreachable(NodeId),
     /// The host is still starting.
@@ -32,7 +32,7 @@ pub enum Cause {
 
 /// The number of reachable nodes, including this one, among the nodes that count towards a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Majority {
+pub struct NodeCounts {
     /// The number of reachable nodes.
     pub reachable: usize,
     /// The number of nodes that count towards a majority.

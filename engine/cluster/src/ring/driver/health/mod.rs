@@ -17,8 +17,8 @@ use crate::ring::meta::ClusterMap;
 use crate::ring::mux::MuxInput;
 use crate::ring::replica::Mutation;
 use catch_up::CatchUp;
-pub use diagnosis::{Cause, Diagnosis, Majority, Predecessor};
-use succession::Succession;
+pub use diagnosis::{Cause, Diagnosis, NodeCounts, Predecessor};
+use succession::PredecessorSearch;
 use trilith_store::{Error, Runtime, Storage};
 pub use witness::Witness;
 
@@ -45,7 +45,7 @@ pub struct Health<S: Storage, R: Runtime> {
     pub witness: Witness<S, R>,
     pub host: Mutex<HostHealth>,
     catch_up: Arc<CatchUp>,
-    succession: Mutex<Succession>,
+    predecessors: Mutex<PredecessorSearch>,
     /// Locked during a check, so that conditions are published in the order of their assessments.
     cut_off_since_ms: Mutex<Option<u64>>,
 }
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             witness: Witness::new(handles),
             host: Mutex::default(),
             catch_up: Arc::default(),
-            succession: Mutex::default(),
+            predecessors: Mutex::default(),
             cut_off_since_ms: Mutex::default(),
         }
     }

@@ -1,6 +1,6 @@
 //! Checks that this node can reach the nodes that it needs to serve clients.
 
-use super::{Health, Majority};
+use super::{Health, NodeCounts};
 use crate::ring::driver::View;
 use crate::ring::ids::NodeId;
 use crate::ring::meta::ClusterMap;
@@ -11,7 +11,7 @@ use trilith_store::{Runtime, Storage};
 impl<S: Storage, R: Runtime> Health<S, R> {
     /// Returns the node counts if the reachable nodes are not a majority. Drained members and the learners of a standalone
     /// cluster are not counted: they cannot stand in for a voter that is down, and are not needed.
-    pub(super) fn check_majority(&self, view: &View, map: &ClusterMap) -> Option<Majority> {
+    pub(super) fn check_majority(&self, view: &View, map: &ClusterMap) -> Option<NodeCounts> {
         let voters_of = |replica: &Replica| {
             let voters = replica.configuration().voters.members.iter();
             Vec::from_iter(voters.map(|voter| voter.node))
@@ -24,7 +24,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let is_reachable =
             |node: &&NodeId| map.members.contains_key(*node) && !view.unreachable.contains(node);
         let (reachable, total) = (nodes.iter().filter(is_reachable).count(), nodes.len());
-        (reachable <= total / 2).then_some(Majority {
+        (reachable <= total / 2).then_some(NodeCounts {
             reachable,
             total,
             are_voters,

@@ -11,14 +11,14 @@ use crate::ring::replica::{Mutation, Replica};
 use trilith_store::{Runtime, Storage};
 
 /// The state of this process's search for predecessors at its address.
-pub(super) enum Succession {
+pub(super) enum PredecessorSearch {
     /// The members that this process has seen registered at its address.
     Pending(Vec<NodeId>),
     /// No predecessor has votes. This state is final: a later node at the same address must not make this one unready.
     Complete,
 }
 
-impl Default for Succession {
+impl Default for PredecessorSearch {
     fn default() -> Self {
         Self::Pending(Vec::new())
     }
@@ -27,11 +27,11 @@ impl Default for Succession {
 impl<S: Storage, R: Runtime> Health<S, R> {
     /// Returns this node's predecessor, as long as the predecessor is still a voter.
     pub(super) fn voting_predecessor(&self, map: &ClusterMap) -> Option<Predecessor> {
-        let (me, mut succession) = (self.env.id, self.succession.lock());
+        let (me, mut succession) = (self.env.id, self.predecessors.lock());
         if self.env.has_mutation(Mutation::ReadyBeforeVoting) {
             return None;
         }
-        let Succession::Pending(predecessors) = &mut *succession else {
+        let PredecessorSearch::Pending(predecessors) = &mut *succession else {
             return None;
         };
         // A node that has seen the other member running is not a replacement; it has merely inherited the address.
@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             None => self.lacks_votes(map),
         });
         if voting.is_none() && self.cluster.condition() == Condition::Ready {
-            *succession = Succession::Complete;
+            *succession = PredecessorSearch::Complete;
         }
         voting.map(Predecessor::Removed)
     }

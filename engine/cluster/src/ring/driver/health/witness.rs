@@ -15,7 +15,7 @@ use crate::ring::replica::{Mutation, Replica};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
-/// The time that a witness needs, after a start or an outage, to receive reports from all live members.
+/// The time that this node needs, after a start or an outage, to receive reports from all live members.
 const WARM_UP_MS: u64 = 2_000;
 /// If the old process is still reachable this long after a new one has claimed its node ID, the new one is not a restart.
 const MAX_OVERLAP_MS: u64 = 3_000;
@@ -29,13 +29,13 @@ pub struct Witness<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     started_ms: u64,
-    sightings: Mutex<SortedMap<NodeId, LastSeenRun>>,
+    last_seen_runs: Mutex<SortedMap<NodeId, LastSeenRun>>,
     /// The first connection time of each process that overlaps with its member's admitted process, by token.
     duplicates: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
-    /// Whether the replicas' rollback flags are durable.
+    /// Whether the replicas are durably flagged as possibly having lost entries, after a rollback.
     is_flagged: Arc<AtomicBool>,
-    expulsion: OnceLock<Verdict>,
+    fatal_verdict: OnceLock<Verdict>,
 }
 
 impl<S: Storage, R: Runtime> Witness<S, R> {
@@ -45,16 +45,16 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             started_ms: handles.env.now_ms(),
-            sightings: Mutex::new(handles.env.options.health.sightings.clone()),
+            last_seen_runs: Mutex::new(handles.env.options.health.last_seen_runs.clone()),
             duplicates: Mutex::default(),
             is_rolled_back: AtomicBool::new(false),
             is_flagged: Arc::default(),
-            expulsion: OnceLock::new(),
+            fatal_verdict: OnceLock::new(),
         }
     }
 
-    pub fn sightings(&self) -> SortedMap<NodeId, LastSeenRun> {
-        let mut sightings = self.sightings.lock();
+    pub fn last_seen_runs(&self) -> SortedMap<NodeId, LastSeenRun> {
+        let mut sightings = self.last_seen_runs.lock();
         if let Some(map) = self.cluster.map() {
             sightings.retain(|node, _| !map.removed.contains(node));
         }
@@ -62,17 +62,17 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     pub fn has_seen(&self, node: NodeId) -> bool {
-        self.sightings.lock().contains_key(&node)
+        self.last_seen_runs.lock().contains_key(&node)
     }
 
     /// Records the WAL position in a report. Returns false for a delayed report from a superseded process.
-    pub fn observe(&self, from: NodeId, report: &HealthReport) -> bool {
+    pub fn record_position(&self, from: NodeId, report: &HealthReport) -> bool {
         let HealthReport { run, position, .. } = *report;
         // The sender's host does not track lineage.
         if run.number == 0 {
             return true;
         }
-        let mut sightings = self.sightings.lock();
+        let mut sightings = self.last_seen_runs.lock();
         let seen = (sightings.entry(from)).or_insert(LastSeenRun { run, position });
         if seen.run == run {
             seen.position.written = seen.position.written.max(position.written);
@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         if (map.as_ref()).is_some_and(|map| map.replacements.replaced.contains_key(&node)) {
             return Verdict::Replaced;
         }
-        let (run, mut sightings) = (claim.lineage.current(), self.sightings.lock());
+        let (run, mut sightings) = (claim.lineage.current(), self.last_seen_runs.lock());
         let position = WalPosition::default();
         let first_seen = LastSeenRun { run, position };
         // Otherwise a delayed report would register an earlier process as the current one.
@@ -163,7 +163,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    /// Acts on the verdict of a member that this node has admitted. Returns whether the replicas are flagged now.
+    /// Acts on the verdict of a member that this node has admitted. Returns whether it has just flagged the local replicas
+    /// as possibly having lost entries.
     pub fn on_verdict(&self, witness: NodeId, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Admitted | Verdict::Undecided => false,
@@ -177,18 +178,18 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    /// Whether a local replica would elect itself although its range may have gained other voters in the lost history.
-    /// Flagging does not prevent that, and the replica would write a divergent log in terms that the other voters have
-    /// already used.
+    /// Whether a local replica would elect itself although its range may have gained other voters in the rolled-back
+    /// history. Flagging it for lost entries does not prevent that, and it would write a divergent log in terms that the
+    /// other voters have already used.
     fn is_sole_voter(&self) -> bool {
         let is_only_voter = |replica: &Replica| {
             let configuration = replica.configuration();
             configuration.is_voter(self.env.id)
                 && configuration.is_unanimous(|voter| voter.node == self.env.id)
         };
-        // A replica may become the sole voter after it has been flagged.
+        // Check only before the replicas are flagged: one may legitimately become the sole voter afterwards.
         !self.is_rolled_back()
-            && (self.cluster.map()).is_none_or(|map| map.quorum.replicas() > 1)
+            && (self.cluster.map()).is_none_or(|map| map.quorum.replica_count() > 1)
             && !self.shards.select(&is_only_voter).is_empty()
     }
 
@@ -229,14 +230,14 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     fn expel(&self, verdict: Verdict) {
-        if self.expulsion.set(verdict).is_ok() {
+        if self.fatal_verdict.set(verdict).is_ok() {
             let detail = "the other members do not admit this data directory";
             let error = Error::new(ErrorKind::Invalid, "joining the cluster", detail);
             self.shards.stop(error);
         }
     }
 
-    pub fn expulsion(&self) -> Option<&Verdict> {
-        self.expulsion.get()
+    pub fn fatal_verdict(&self) -> Option<&Verdict> {
+        self.fatal_verdict.get()
     }
 }

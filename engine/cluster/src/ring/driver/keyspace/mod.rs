@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::cluster::messages::REQUEST_TIMEOUT_MS;
 use super::response::{RETRY_TIMEOUT_MS, error_of_parts, into_reply};
 use super::{
-    Backlog, Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Rounds, Shards,
+    Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, ResponseBuffer, Rounds, Shards,
 };
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{META, NodeId, RangeId};
@@ -25,7 +25,7 @@ use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
 use trilith_redis::collection::Namespace;
 use trilith_redis::command::{
-    Command, Cursors, Reply, ReplyQuota, Type, bounded_payload, command_payload, pattern,
+    Command, Cursors, Reply, ReplyQuota, Type, command_payload, pattern, payload_with_params,
 };
 use trilith_store::task::yield_now;
 use trilith_store::{Result, Runtime, Storage};
@@ -34,7 +34,7 @@ use written_keys::KeyRecorder;
 /// The number of keys read before yielding to other tasks.
 const KEYS_PER_YIELD: usize = 1_000;
 /// In a range with up to this many keys, RANDOMKEY selects by rank, which is uniform. In a larger range it seeks.
-const MAX_COUNTED_KEYS: u64 = 1_024;
+const MAX_UNIFORM_KEYS: u64 = 1_024;
 const RETRY_DELAY_MS: u64 = 10;
 /// The timeout of a forwarded command that may read all keys.
 const FULL_SCAN_TIMEOUT_MS: u64 = 30_000;
@@ -188,14 +188,14 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         if !self.env.wait_while(deadline_ms, is_electing).await {
             return Failure::NoLeader.into();
         }
-        let (ranges, bounds) = (self.shards.led_ranges(), self.cluster.bounds());
-        let (mut backlog, mut ops) = (Backlog::new(false), Vec::new());
-        backlog.begin_run(ranges.len(), Vec::new());
+        let (ranges, params) = (self.shards.led_ranges(), self.cluster.apply_params());
+        let (mut buffer, mut ops) = (ResponseBuffer::new(false), Vec::new());
+        buffer.begin_group(ranges.len(), Vec::new());
         for (index, range) in ranges.into_iter().enumerate() {
-            let payload = || bounded_payload(command, bounds);
-            match self.rounds.operation(range, command, bounds, payload) {
+            let payload = || payload_with_params(command, params);
+            match self.rounds.operation(range, command, params, payload) {
                 Ok(op) => ops.push(Op { index, ..op }),
-                Err(reply) => backlog.set(index, Ok(reply)),
+                Err(reply) => buffer.set(index, Ok(reply)),
             }
         }
         // Atomic on a single node, so that no crash, backup or archive exposes a partial flush.
@@ -204,17 +204,17 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             op.is_atomic_with_next = is_atomic;
         }
         self.rounds
-            .run(ops, consistency, &Caller::internal(), &mut backlog)
+            .run(ops, consistency, &Caller::internal(), &mut buffer)
             .await;
-        error_of_parts(command, &backlog.responses).map_or(Reply::OK, into_reply)
+        error_of_parts(command, &buffer.responses).map_or(Reply::OK, into_reply)
     }
 
     async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {
         Ok(self.env.store.database_counts(ranges).await?[usize::from(database)].keys)
     }
 
-    /// Returns a key of random rank. The rank comes from the host's generator, because a read has no log entry and so no
-    /// seed.
+    /// Returns the key at a random position. The position comes from the host's generator, because a read has no log entry
+    /// and so no seed.
     async fn random_key(&self, ranges: &[RangeId], database: u8) -> Result<Reply> {
         let mut counts = Vec::with_capacity(ranges.len());
         for &range in ranges {
@@ -230,7 +230,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         });
         let (before, from) = ranges.split_at(first.unwrap_or(0));
         let ranges = self.logs.clocks.times_of(&[from, before].concat());
-        let is_large = first.is_some_and(|first| counts[first] > MAX_COUNTED_KEYS);
+        let is_large = first.is_some_and(|first| counts[first] > MAX_UNIFORM_KEYS);
         let key = match is_large {
             true => self.env.store.random_key_by_seek(&ranges, database).await?,
             false => self.env.store.key_of_rank(&ranges, database, rank).await?,
@@ -261,7 +261,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     /// Visits the live keys of a database in a range that may match a pattern, in order, until `visit` fails.
     async fn try_for_each_key<E>(
         &self,
-        home: Namespace,
+        namespace: Namespace,
         glob: &[u8],
         mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
     ) -> Result<Result<(), E>> {
@@ -275,8 +275,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             };
             let budget = &mut KeyBudget::new(KEYS_PER_YIELD);
             let from = (&prefix[..], after.as_deref());
-            let now_ms = self.logs.time_of(home.range.into());
-            after = store.keys(home, from, budget, now_ms, visit).await?;
+            let now_ms = self.logs.time_of(namespace.range.into());
+            after = store.keys(namespace, from, budget, now_ms, visit).await?;
             if after.is_none() || result.is_err() {
                 return Ok(result);
             }

@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         for range in served.filter(|&range| range >= first) {
             let start = Position::START;
             let from = if range == first { &position } else { &start };
-            if let Some(next) = self.fill(&mut page, range.into(), from).await? {
+            if let Some(next) = self.fill_page(&mut page, range.into(), from).await? {
                 let issuer = self.own_issuer();
                 cursor = self.cursors.lock().issue(issuer, range, next);
                 break;
@@ -123,14 +123,14 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     /// Adds keys of a range to a page. Returns the start of the next page if this page is full.
-    async fn fill(
+    async fn fill_page(
         &self,
         page: &mut Page<'_>,
         range: u16,
         from: &Position,
     ) -> Result<Option<Position>> {
         let (scan, database) = (page.scan, page.database);
-        let home = Namespace { range, database };
+        let namespace = Namespace { range, database };
         let glob = scan.pattern.as_deref().unwrap_or_default();
         match *from {
             Position::After {
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 let (store, prefix) = (&self.env.store, pattern::literal_prefix(glob));
                 let from = (&prefix[..], key.as_deref());
                 let (budget, now_ms) = (&mut page.budget, self.logs.time_of(range.into()));
-                let key = store.keys(home, from, budget, now_ms, add).await?;
+                let key = store.keys(namespace, from, budget, now_ms, add).await?;
                 let is_full = key.is_some();
                 Ok(is_full.then_some(Position::After { key, is_restarted }))
             }
@@ -162,7 +162,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                     }
                     Ok::<(), Infallible>(())
                 };
-                let Ok(()) = self.try_for_each_key(home, glob, add).await?;
+                let Ok(()) = self.try_for_each_key(namespace, glob, add).await?;
                 page.keys.extend(hash_page.keys);
                 Ok((hash_page.end < SCAN_HASHES).then_some(Position::FromHash(hash_page.end)))
             }

@@ -225,9 +225,12 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             if existing.len() == limit {
                 break;
             }
-            let home = self.env.mode.namespace_of(database, &key);
-            let at = (home, self.logs.time_of(home.range.into()));
-            if snapshot.contains(at, &internal_key(home, &key)).await? {
+            let namespace = self.env.mode.namespace_of(database, &key);
+            let at = (namespace, self.logs.time_of(namespace.range.into()));
+            if snapshot
+                .contains(at, &internal_key(namespace, &key))
+                .await?
+            {
                 existing.push(key);
             }
         }

@@ -34,9 +34,9 @@ pub struct Op<'a> {
     /// The monotonic time at or after which the write must not be appended.
     pub deadline_ms: u64,
     /// The number of failed attempts.
-    pub tries: usize,
+    pub failed_attempts: usize,
     /// The node to which the next attempt is sent.
-    pub hint: Option<NodeId>,
+    pub next_node: Option<NodeId>,
     /// The time since which the range has had too few reachable replicas.
     pub no_quorum_since_ms: Option<u64>,
     /// Whether this operation is atomic with the next one, provided that both ranges are owned.
@@ -60,8 +60,8 @@ impl Op<'_> {
             outcome: None,
             has_advanced_clock: false,
             deadline_ms: u64::MAX,
-            tries: 0,
-            hint: None,
+            failed_attempts: 0,
+            next_node: None,
             no_quorum_since_ms: None,
             is_atomic_with_next: false,
             is_piggybacked: false,
@@ -76,7 +76,7 @@ impl Op<'_> {
 
     /// Counts a failed attempt, and returns the operation for a retry.
     pub fn retried(mut self) -> Self {
-        self.tries += 1;
+        self.failed_attempts += 1;
         self
     }
 }

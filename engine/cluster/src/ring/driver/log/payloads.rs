@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use crate::ring::packer::Packer;
-use trilith_redis::command::{Bounds, Command, MAX_SHARED_BYTES, bounded_payload, put_payload};
+use trilith_redis::command::{
+    ApplyParams, Command, MAX_SHARED_BYTES, payload_with_params, put_payload,
+};
 
 /// The approximate size of a payload, excluding the command's arguments.
 const OVERHEAD_BYTES: usize = 32;
@@ -29,13 +31,13 @@ impl PayloadEncoder {
         }
     }
 
-    pub fn encode(&mut self, command: &Command, bounds: Option<Bounds>) -> Bytes {
+    pub fn encode(&mut self, command: &Command, params: Option<ApplyParams>) -> Bytes {
         let (Some(packer), Some(bytes)) = (&mut self.packer, packable_bytes(command)) else {
-            return bounded_payload(command, bounds);
+            return payload_with_params(command, params);
         };
         self.scratch.clear();
         self.scratch.reserve(bytes);
-        put_payload(&mut self.scratch, command, bounds);
+        put_payload(&mut self.scratch, command, params);
         packer.pack(&self.scratch)
     }
 }

@@ -94,7 +94,7 @@ impl Procedure {
         let payload = encode(&self);
         drop(self);
         match log.call(range, payload, min_replicas, deadline_ms).await {
-            Outcome::Returned(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
+            Outcome::CallResult(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
             outcome => Err(outcome),
         }
     }

@@ -41,7 +41,7 @@ struct ExportedReply {
     long: LongReply,
     lease_deadline_ms: u64,
     /// The number of pages requested so far.
-    requested: u64,
+    pages_requested: u64,
     /// The last requested page, once it has been read. Kept in case the response is lost.
     last_page: Option<Reply>,
 }
@@ -50,13 +50,13 @@ struct ImportedReply<S: Storage, R: Runtime> {
     pages: Weak<RemotePages<S, R>>,
     node: NodeId,
     id: u64,
-    fetched: AtomicU64,
+    pages_fetched: AtomicU64,
 }
 
 impl<S: Storage, R: Runtime> Pages for ImportedReply<S, R> {
     fn next(&self) -> Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
-            let (id, number) = (self.id, self.fetched.fetch_add(1, Relaxed));
+            let (id, number) = (self.id, self.pages_fetched.fetch_add(1, Relaxed));
             for _ in 0..MAX_FETCH_ATTEMPTS {
                 let pages = self.pages.upgrade();
                 let Some(pages) = pages.filter(|remote| remote.env.stop_reason().is_none()) else {
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         let exported = ExportedReply {
             long: long.clone(),
             lease_deadline_ms: self.env.now_ms() + LEASE_MS,
-            requested: 0,
+            pages_requested: 0,
             last_page: None,
         };
         let id = self.env.runtime.seed();
@@ -161,7 +161,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
                 pages: Arc::downgrade(self),
                 node,
                 id,
-                fetched: AtomicU64::new(0),
+                pages_fetched: AtomicU64::new(0),
             })
         });
     }
@@ -213,11 +213,11 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
     /// earlier request.
     async fn exported_page(&self, id: u64, number: u64) -> Option<Reply> {
         let long = match self.replies.lock().exported.get_mut(&id) {
-            Some(exported) if number == exported.requested => {
-                (exported.requested, exported.last_page) = (number + 1, None);
+            Some(exported) if number == exported.pages_requested => {
+                (exported.pages_requested, exported.last_page) = (number + 1, None);
                 exported.long.clone()
             }
-            Some(exported) if exported.requested.checked_sub(1) == Some(number) => {
+            Some(exported) if exported.pages_requested.checked_sub(1) == Some(number) => {
                 return exported.last_page.clone();
             }
             _ => return Some(Reply::Null),

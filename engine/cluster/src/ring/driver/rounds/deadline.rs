@@ -1,7 +1,7 @@
-//! Bounds the time in which a client's write can be appended, so that it cannot overtake a later one (rule 17).
+//! Limits the time in which a client's write can be appended, so that it cannot overtake a later one (rule 17).
 
 use super::Rounds;
-use super::backlog::Backlog;
+use super::response_buffer::ResponseBuffer;
 use crate::ring::driver::client::MAX_HANDOVER_WAIT_MS;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
 use crate::ring::driver::{Caller, Failure, Kind, Op};
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     }
 }
 
-impl Backlog {
+impl ResponseBuffer {
     /// Sets the deadline of a round's writes. If `deadline` is a failure, removes the writes and fails them.
     #[inline]
     pub(super) fn set_deadline(&mut self, round: &mut Vec<Op<'_>>, deadline: Result<u64, Failure>) {

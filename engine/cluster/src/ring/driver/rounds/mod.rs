@@ -1,10 +1,10 @@
 //! Runs operations until each has a response. They are proposed in rounds, so that one connection's operations on a range
 //! execute in order, and everything else runs concurrently.
 
-pub mod backlog;
 mod deadline;
 pub mod read;
 mod resolver;
+pub mod response_buffer;
 pub mod retry;
 
 use std::pin::pin;
@@ -19,13 +19,13 @@ use super::{
 };
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
-use backlog::Backlog;
 use resolver::Resolver;
-use trilith_redis::command::{Bounds, Command, Quota, Reply, bounded_payload};
+use response_buffer::ResponseBuffer;
+use trilith_redis::command::{ApplyParams, Command, Quota, Reply, payload_with_params};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
-/// Bounds the replies that a round buffers: at most this many reads are piggybacked, and at most this many precede any of
+/// Limits the replies that a round buffers: at most this many reads are piggybacked, and at most this many precede any of
 /// its writes.
 const MAX_BUFFERED_READS: usize = 32;
 
@@ -49,13 +49,13 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         }
     }
 
-    /// Runs the operations of the backlog's current run, and stores their responses in the backlog.
+    /// Runs the operations of the current command group, and stores their responses in the response buffer.
     pub async fn run(
         &self,
         mut ops: Vec<Op<'_>>,
         consistency: Consistency,
         caller: &Caller<'_>,
-        backlog: &mut Backlog,
+        buffer: &mut ResponseBuffer,
     ) {
         if ops.is_empty() {
             return;
@@ -68,9 +68,9 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         let size = |op: &Op<'_>| op.payload.len() + COMMAND_OVERHEAD_BYTES;
         let bytes: usize = ops.iter().map(size).sum();
         let Some(_memory) = self.reserve(bytes, resolver.start_ms).await else {
-            return (ops.iter()).for_each(|op| backlog.set(op.index, Err(Failure::TooBusy)));
+            return (ops.iter()).for_each(|op| buffer.set(op.index, Err(Failure::TooBusy)));
         };
-        self.prepare(&mut ops, backlog).await;
+        self.prepare(&mut ops, buffer).await;
         let (mut backoff_ms, mut was_leaderless) = (0, false);
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, consistency);
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             }
             if round.iter().any(Op::is_write) {
                 let deadline = self.deadline(resolver.start_ms, bytes, was_leaderless, caller);
-                backlog.set_deadline(&mut round, deadline);
+                buffer.set_deadline(&mut round, deadline);
             }
             self.logs.propose(&mut round, consistency).await;
             let outcomes = || round.iter().flat_map(|op| &op.outcome);
@@ -87,11 +87,11 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             if outcomes().any(|outcome| matches!(outcome, Outcome::Unknown)) {
                 Box::pin(self.await_forwarded()).await;
             }
-            let mut result = resolver.resolve_round(round, backlog).await;
+            let mut result = resolver.resolve_round(round, buffer).await;
             // Retries must precede the later operations on their ranges.
             result.retries.append(&mut ops);
             ops = result.retries;
-            ops.retain(|op| !backlog.is_cut_off(op.index));
+            ops.retain(|op| !buffer.is_cut_off(op.index));
             if result.has_progressed && !ops.is_empty() {
                 resolver.start_ms = self.env.now_ms();
             } else if result.must_back_off {
@@ -101,11 +101,11 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     }
 
     pub async fn run_one(&self, op: Op<'_>, consistency: Consistency) -> Response {
-        let mut backlog = Backlog::new(false);
-        backlog.begin_run(1, Vec::new());
-        self.run(vec![op], consistency, &Caller::internal(), &mut backlog)
+        let mut buffer = ResponseBuffer::new(false);
+        buffer.begin_group(1, Vec::new());
+        self.run(vec![op], consistency, &Caller::internal(), &mut buffer)
             .await;
-        backlog.responses.swap_remove(0)
+        buffer.responses.swap_remove(0)
     }
 
     pub async fn run_on(
@@ -114,8 +114,10 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         command: &Command,
         consistency: Consistency,
     ) -> Response {
-        let bounds = self.cluster.bounds();
-        match self.operation(range, command, bounds, || bounded_payload(command, bounds)) {
+        let params = self.cluster.apply_params();
+        match self.operation(range, command, params, || {
+            payload_with_params(command, params)
+        }) {
             Ok(op) => self.run_one(op, consistency).await,
             Err(reply) => Ok(reply),
         }
@@ -126,10 +128,10 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         &self,
         range: RangeId,
         command: &'a Command,
-        bounds: Option<Bounds>,
+        params: Option<ApplyParams>,
         payload: impl FnOnce() -> Bytes,
     ) -> Result<Op<'a>, Reply> {
-        let is_too_new = match bounds.map(|bounds| bounds.quota) {
+        let is_too_new = match params.map(|params| params.quota) {
             None => command.semantics() >= 3,
             Some(Quota::SavedBytes(_)) => command.semantics() >= 4,
             Some(Quota::Memory(_)) => false,
@@ -141,7 +143,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             true => (Kind::Write, payload()),
             false => (Kind::Read, Bytes::new()),
         };
-        let fits = self.env.store.check_entry_size(command, &payload, bounds);
+        let fits = self.env.store.check_entry_size(command, &payload, params);
         fits.map_err(|error| Reply::from(&error))?;
         Ok(Op {
             command: Some(command),
@@ -150,16 +152,16 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         })
     }
 
-    /// Takes the operations that can run now: for each range, the leading run of reads or of writes, and the reads that can
-    /// be piggybacked. If all ranges are owned, operations run in their global order, as in an embedded store, so that a
-    /// crash leaves a prefix of them.
+    /// Takes the operations that can run now: for each range, the leading sequence of reads or of writes, and the reads that
+    /// can be piggybacked. If all ranges are owned, operations run in their global order, as in an embedded store, so that
+    /// a crash leaves a prefix of them.
     fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, consistency: Consistency) -> Vec<Op<'a>> {
         ops.iter_mut().for_each(|op| op.is_piggybacked = false);
         let starts_with_write = ops.first().is_some_and(Op::is_write);
         let Some(prefix_len) = ops.iter().position(|op| op.is_write() != starts_with_write) else {
             return std::mem::take(ops);
         };
-        // With a reserve, writes wait for ownership.
+        // If the storage keeps a space reserve, writes wait until their ranges are owned, so the same order applies.
         if self.env.keeps_reserve() || ops.iter().all(|op| self.logs.solo.owns(op.range)) {
             return ops.drain(..prefix_len).collect();
         }
@@ -205,7 +207,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     }
 
     /// Waits until the store admits the writes, and reads ahead the records that they need.
-    async fn prepare(&self, ops: &mut Vec<Op<'_>>, backlog: &mut Backlog) {
+    async fn prepare(&self, ops: &mut Vec<Op<'_>>, buffer: &mut ResponseBuffer) {
         let store = &self.env.store;
         if ops.len() > 1 {
             // Only reads are prefetched here; the applier prefetches for writes.
@@ -236,7 +238,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
                 // Writes to ranges that another node leads may still succeed.
                 let is_rejected = op.is_write() && self.shards.leads(op.range);
                 if is_rejected {
-                    backlog.set(op.index, Ok(Reply::from(&error)));
+                    buffer.set(op.index, Ok(Reply::from(&error)));
                 }
                 !is_rejected
             });

@@ -1,8 +1,8 @@
 //! Resolves the outcome of each operation into a response or a retry.
 
 use super::Rounds;
-use super::backlog::Backlog;
 use super::read::ReadResult;
+use super::response_buffer::ResponseBuffer;
 use crate::ring::driver::response::from_entry;
 use crate::ring::driver::{Consistency, Failure, Kind, Op, Response};
 use crate::ring::effect::{Outcome, Rejection};
@@ -27,20 +27,20 @@ pub(super) struct RoundResult<'a> {
     pub has_progressed: bool,
 }
 
-/// Resolves the outcomes of the rounds of one run.
+/// Resolves the outcomes of the rounds of one command group.
 pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
     pub rounds: &'r Rounds<S, R>,
     pub consistency: Consistency,
-    /// When the run began, or last made progress.
+    /// The time at which the group began, or last made progress.
     pub start_ms: u64,
 }
 
 impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
-    /// Stores the responses of a round in the backlog, and returns the operations to retry.
+    /// Stores the responses of a round in the response buffer, and returns the operations to retry.
     pub async fn resolve_round<'a>(
         &self,
         ops: Vec<Op<'a>>,
-        backlog: &mut Backlog,
+        buffer: &mut ResponseBuffer,
     ) -> RoundResult<'a> {
         let mut result = RoundResult::default();
         let max_bytes = self.rounds.env.store.max_command_bytes();
@@ -54,15 +54,16 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             let is_stale = |at| is_read && self.rounds.is_stale(range, at, self.consistency);
             let resolution = match outcome.filter(|_| !is_read || !retried.contains(&range)) {
                 None => Resolution::RetryNow(op),
-                Some(_) if is_read && backlog.ends_before(index) => continue,
-                Some(Outcome::Done { at, .. }) if is_stale(at) => {
-                    self.retry_read(Op { hint: None, ..op })
-                }
+                Some(_) if is_read && buffer.ends_before(index) => continue,
+                Some(Outcome::Done { at, .. }) if is_stale(at) => self.retry_read(Op {
+                    next_node: None,
+                    ..op
+                }),
                 Some(Outcome::Done { reply, .. }) if op.is_piggybacked => {
                     Resolution::Respond(Ok(reply))
                 }
                 Some(Outcome::Done { reply, .. }) => {
-                    backlog.set(index, from_entry(reply));
+                    buffer.set(index, from_entry(reply));
                     result.has_progressed = true;
                     continue;
                 }
@@ -78,8 +79,8 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             result.must_back_off |= matches!(resolution, Resolution::RetryLater(_));
             match resolution {
                 Resolution::Respond(response) => {
-                    let response = response.map(|reply| backlog.charge(index, reply, max_bytes));
-                    backlog.set(index, response);
+                    let response = response.map(|reply| buffer.charge(index, reply, max_bytes));
+                    buffer.set(index, response);
                     result.has_progressed |= is_completed;
                 }
                 Resolution::RetryLater(op) | Resolution::RetryNow(op) => {
@@ -118,7 +119,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                     Resolution::RetryNow(op)
                 }
                 None => self.retry_read(op),
-                hint => Resolution::RetryNow(Op { hint, ..op }.retried()),
+                next_node => Resolution::RetryNow(Op { next_node, ..op }.retried()),
             },
             Ok(ReadResult::Retry) => self.retry_read(op),
             // The local replica has just been destroyed.
@@ -144,10 +145,10 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             return Resolution::Respond(Ok(reply));
         }
         // Reads alternate between this node and others.
-        let was_local = op.hint.is_none() && rounds.shards.has_replica(op.range);
-        op.hint = match outcome {
+        let was_local = op.next_node.is_none() && rounds.shards.has_replica(op.range);
+        op.next_node = match outcome {
             Outcome::NotLeader(Some(node)) if node != rounds.env.id => Some(node),
-            _ if was_local => rounds.cluster.next_candidate(op.range, op.tries),
+            _ if was_local => rounds.cluster.next_candidate(op.range, op.failed_attempts),
             _ => None,
         };
         self.retry_read(op)

@@ -108,7 +108,7 @@ mod tests {
         (range, LogId::default())
     }
 
-    fn started(pending: &mut PendingAppends) -> Vec<(bool, Vec<(RangeId, u64)>)> {
+    fn started_batches(pending: &mut PendingAppends) -> Vec<(bool, Vec<(RangeId, u64)>)> {
         let summary = |batch: SyncBatch| {
             let appends = batch.appends.into_iter();
             let appends = appends.map(|((range, _), append)| (range, append));
@@ -129,7 +129,7 @@ mod tests {
     fn syncing() -> PendingAppends {
         let mut pending = PendingAppends::default();
         pending.add(replica(1), 1, Ticket::default(), true);
-        assert_eq!(started(&mut pending), [(true, vec![(1, 1)])]);
+        assert_eq!(started_batches(&mut pending), [(true, vec![(1, 1)])]);
         pending
     }
 
@@ -137,11 +137,11 @@ mod tests {
     fn entries_do_not_wait_for_the_sync_of_another_range() {
         let mut pending = syncing();
         pending.add(replica(2), 1, Ticket::default(), false);
-        assert_eq!(started(&mut pending), [(false, vec![(2, 1)])]);
+        assert_eq!(started_batches(&mut pending), [(false, vec![(2, 1)])]);
         pending.add(replica(2), 2, Ticket::default(), false);
-        assert_eq!(started(&mut pending), []);
+        assert_eq!(started_batches(&mut pending), []);
         pending.finish_batch(&batch(false, 2, 1));
-        assert_eq!(started(&mut pending), [(false, vec![(2, 2)])]);
+        assert_eq!(started_batches(&mut pending), [(false, vec![(2, 2)])]);
         assert!(!pending.is_idle());
     }
 
@@ -149,10 +149,10 @@ mod tests {
     fn an_unsynced_append_waits_for_the_sync_of_its_range() {
         let mut pending = syncing();
         pending.add(replica(1), 2, Ticket::default(), false);
-        assert_eq!(started(&mut pending), []);
+        assert_eq!(started_batches(&mut pending), []);
         assert!(!pending.is_idle());
         pending.finish_batch(&batch(true, 1, 1));
-        assert_eq!(started(&mut pending), [(false, vec![(1, 2)])]);
+        assert_eq!(started_batches(&mut pending), [(false, vec![(1, 2)])]);
         pending.finish_batch(&batch(false, 1, 2));
         assert!(pending.is_idle());
     }
@@ -164,7 +164,7 @@ mod tests {
         pending.finish_batch(&batch(true, 1, 1));
         // Append again before the next batch is durable.
         pending.add(replica(1), 3, Ticket::default(), false);
-        assert_eq!(started(&mut pending), [(false, vec![(1, 3)])]);
+        assert_eq!(started_batches(&mut pending), [(false, vec![(1, 3)])]);
     }
 
     #[test]
@@ -174,9 +174,9 @@ mod tests {
         pending.add(replica(1), 3, Ticket::default(), true);
         pending.add(replica(1), 4, Ticket::default(), false);
         pending.finish_batch(&batch(true, 1, 1));
-        assert_eq!(started(&mut pending), [(true, vec![(1, 3)])]);
+        assert_eq!(started_batches(&mut pending), [(true, vec![(1, 3)])]);
         pending.finish_batch(&batch(true, 1, 3));
-        assert_eq!(started(&mut pending), [(false, vec![(1, 4)])]);
+        assert_eq!(started_batches(&mut pending), [(false, vec![(1, 4)])]);
         pending.finish_batch(&batch(false, 1, 4));
         assert!(pending.is_idle());
     }

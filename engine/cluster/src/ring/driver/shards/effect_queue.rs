@@ -26,7 +26,9 @@ impl QueueItem {
             self,
             Self::CreateReplica(..)
                 | Self::Effect(
-                    Effect::SnapshotInstall { .. } | Effect::WriteLost { .. } | Effect::Destroy
+                    Effect::SnapshotInstall { .. }
+                        | Effect::SaveLostWrites { .. }
+                        | Effect::Destroy
                 )
         )
     }
@@ -45,7 +47,7 @@ pub struct EffectQueue<S: Storage, R: Runtime> {
     /// Whether the item in progress is a barrier.
     is_in_barrier: bool,
     /// The number of barriers that are queued or in progress.
-    barriers: usize,
+    barrier_count: usize,
     pub snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
     /// Piggybacked reads whose entries have not been applied yet.
     pub piggybacked: Vec<PositionedRead<S, R>>,
@@ -62,7 +64,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
             items: VecDeque::new(),
             is_busy: false,
             is_in_barrier: false,
-            barriers: 0,
+            barrier_count: 0,
             snapshots: SortedMap::new(),
             piggybacked: Vec::new(),
             writes: 0,
@@ -73,11 +75,11 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
     /// Whether records may be appended now. They must not overtake appends that are still queued after a barrier has
     /// finished.
     pub fn may_append(&self) -> bool {
-        self.barriers == 0 && !self.items.iter().any(QueueItem::is_append)
+        self.barrier_count == 0 && !self.items.iter().any(QueueItem::is_append)
     }
 
     pub fn push(&mut self, item: QueueItem) {
-        self.barriers += usize::from(item.is_barrier());
+        self.barrier_count += usize::from(item.is_barrier());
         match (self.items.back_mut(), item) {
             (
                 Some(QueueItem::Effect(Effect::Apply(waiting))),
@@ -89,7 +91,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
 
     /// Takes the next item, if it can start.
     pub fn next(&mut self) -> Option<QueueItem> {
-        if self.barriers == 0
+        if self.barrier_count == 0
             && let Some(index) = self.items.iter().position(QueueItem::is_append)
         {
             return self.items.remove(index);
@@ -120,7 +122,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
     }
 
     pub fn finish_item(&mut self) {
-        self.barriers -= usize::from(self.is_in_barrier);
+        self.barrier_count -= usize::from(self.is_in_barrier);
         self.is_busy = false;
         self.is_in_barrier = false;
     }

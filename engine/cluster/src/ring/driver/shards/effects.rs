@@ -126,7 +126,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
     fn spawn_long_job(self: &Arc<Self>, index: usize, job: StorageJob<S, R>) {
         let this = Arc::clone(self);
         let work = match job {
-            // The log reads of a single range are short, and must keep up with the writers on a busy machine.
+            // In standalone mode, log reads are short, and must keep up with the writers on a busy machine.
             StorageJob::ReadLog(..) if self.env.mode == Mode::Standalone => Work::Upkeep,
             _ => Work::Copies,
         };

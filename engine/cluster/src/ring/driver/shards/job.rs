@@ -160,10 +160,10 @@ async fn execute_effect<S: Storage, R: Runtime>(
             return Ok(Some(Input::SnapshotInstalled { id: head.id }));
         }
         Effect::DiscardParts => store.discard_snapshot_parts(range).await?,
-        Effect::WriteLost {
+        Effect::SaveLostWrites {
             entries,
             last_common,
-        } => store.write_lost(range, &entries, last_common).await?,
+        } => store.save_lost_writes(range, &entries, last_common).await?,
         Effect::Destroy => store.destroy(range).await?,
         _ => {}
     }

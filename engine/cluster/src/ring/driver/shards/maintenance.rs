@@ -23,7 +23,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
 
     /// Notifies the replicas of the entries that are in SSTables, if the number of flushes has changed.
     pub fn notify_flushed(self: &Arc<Self>, last_flushes: &mut Option<u64>) {
-        let (flushes, upto) = self.env.store.ranges().flushed();
+        let (flushes, upto) = self.env.store.ranges().flushed_indexes();
         if last_flushes.replace(flushes) == Some(flushes) {
             return;
         }

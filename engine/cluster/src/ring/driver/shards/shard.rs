@@ -72,7 +72,7 @@ pub struct Shard<S: Storage, R: Runtime> {
     pub unbound_reads: Queue<UnboundReads<S, R>>,
     pub effects: Vec<MuxEffect>,
     /// The ranges whose effect queues may be able to advance.
-    touched: Vec<RangeId>,
+    dirty: Vec<RangeId>,
     pending_appends: PendingAppends,
     /// Whether the shard has been stepped since the last flush.
     has_buffered_effects: bool,
@@ -90,7 +90,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             requests: Requests::new(1),
             unbound_reads: Queue::new(),
             effects: Vec::new(),
-            touched: Vec::new(),
+            dirty: Vec::new(),
             pending_appends: PendingAppends::default(),
             has_buffered_effects: false,
             map_version: 0,
@@ -142,13 +142,13 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             self.route_effect(effect, out);
         }
         self.effects = effects;
-        sort_unstable(&mut self.touched, Ord::cmp);
-        self.touched.dedup();
-        let mut touched = std::mem::take(&mut self.touched);
+        sort_unstable(&mut self.dirty, Ord::cmp);
+        self.dirty.dedup();
+        let mut touched = std::mem::take(&mut self.dirty);
         for range in touched.drain(..) {
             self.advance(range, out);
         }
-        self.touched = touched;
+        self.dirty = touched;
         let batches = self.pending_appends.start_batches();
         out.jobs.extend(batches.map(StorageJob::Persist));
         out.leader_changed |= self.mux.take_leader_change();
@@ -183,7 +183,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                 let queue = self.queues.entry(range).or_insert_with(new);
                 out.recreates_replica |= !queue.is_idle();
                 queue.push(QueueItem::CreateReplica(me));
-                self.touched.push(range);
+                self.dirty.push(range);
             }
             MuxEffect::Range(range, effect) => self.route_range_effect(range, effect, out),
         }
@@ -228,7 +228,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             Effect::Send(_) | Effect::Reply { .. } | Effect::Appended { .. } => {}
             effect => {
                 queue.push(QueueItem::Effect(effect));
-                self.touched.push(range);
+                self.dirty.push(range);
             }
         }
     }
@@ -359,7 +359,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     fn finish_item(&mut self, range: RangeId) {
         if let Some(queue) = self.queues.get_mut(&range) {
             queue.finish_item();
-            self.touched.push(range);
+            self.dirty.push(range);
         }
     }
 

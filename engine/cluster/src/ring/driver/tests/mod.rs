@@ -112,7 +112,7 @@ struct Cluster {
 }
 
 /// Majority quorums, as (N, W, R).
-const BALANCED: (u8, u8, u8) = (3, 2, 2);
+const MAJORITY: (u8, u8, u8) = (3, 2, 2);
 
 fn command(line: &str) -> Command {
     let mut args: Vec<bytes::Bytes> = line
@@ -167,7 +167,7 @@ impl Cluster {
     }
 
     fn single_standalone_node() -> Self {
-        Self::single_node_in(Mode::Standalone, BALANCED, 1)
+        Self::single_node_in(Mode::Standalone, MAJORITY, 1)
     }
 
     fn single_node_in(mode: Mode, (n, w, r): (u8, u8, u8), shards: usize) -> Self {
@@ -199,14 +199,14 @@ impl Cluster {
     }
 
     fn standalone(nodes: usize) -> Self {
-        Self::in_mode(Mode::Standalone, nodes, BALANCED)
+        Self::in_mode(Mode::Standalone, nodes, MAJORITY)
     }
 
     fn in_mode(mode: Mode, nodes: usize, quorum: (u8, u8, u8)) -> Self {
         let mut cluster = Self::single_node_in(mode, quorum, 2);
         // Rebalance as fast as possible.
         let rebalancing = MoveSettings {
-            at_once: 256,
+            max_concurrent: 256,
             ..MoveSettings::default()
         };
         cluster.propose(Proposal::MoveSettings(rebalancing));
@@ -244,7 +244,7 @@ impl Cluster {
     fn add(&mut self, start: StartMode) {
         self.machines.push(Machine {
             storage: FaultyStorage::new(),
-            process: self.runtime.process(),
+            process: self.runtime.new_process(),
             node: None,
         });
         self.boot(self.machines.len() - 1, start);
@@ -258,7 +258,7 @@ impl Cluster {
 
     /// Starts a node on a machine's existing storage.
     fn boot(&mut self, index: usize, start: StartMode) {
-        self.boot_in(self.runtime.process(), index, start);
+        self.boot_in(self.runtime.new_process(), index, start);
     }
 
     fn boot_in(&mut self, process: TestRuntime, index: usize, start: StartMode) {

@@ -21,7 +21,7 @@ fn a_clock_that_steps_back_without_a_sweep_revives_an_expired_key() {
         cluster.query(0, "SET k v PX 100");
         cluster.sleep_ms(200);
         assert_eq!(cluster.query(0, "GET k"), Reply::Null);
-        cluster.machines[0].process.skew_wall(-3_600_000);
+        cluster.machines[0].process.step_wall_clock(-3_600_000);
         cluster.sleep_ms(2_000);
         cluster.query(0, "GET k")
     });

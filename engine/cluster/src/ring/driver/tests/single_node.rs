@@ -4,7 +4,7 @@ use super::*;
 use trilith_redis::command::{Encoder, Protocol};
 
 fn single_node_cluster() -> Cluster {
-    Cluster::single_node(BALANCED, 3)
+    Cluster::single_node(MAJORITY, 3)
 }
 
 // In a browser there is only one thread, and futures are not `Send`.
@@ -196,7 +196,7 @@ fn a_single_node_reads_without_a_read_index() {
 
 #[test]
 fn a_replicated_range_has_no_fast_path_for_reads() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     cluster.query(0, "SET k v");
     assert_eq!(get_now(&cluster, "k"), None);
 }

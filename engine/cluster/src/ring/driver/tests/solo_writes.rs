@@ -1,4 +1,4 @@
-//! The single-node write path (`Solo`) under concurrent joins, expiry and crashes.
+//! The single-node write path (`SoloLog`) under concurrent joins, expiry and crashes.
 
 use super::*;
 use trilith_store::storage::faulty::Plan;
@@ -67,7 +67,7 @@ fn new_counts() -> CountsByKey {
 #[test]
 fn every_write_takes_effect_once_while_other_nodes_join() {
     for seed in 0..4 {
-        let mut cluster = Cluster::single_node(BALANCED, 2);
+        let mut cluster = Cluster::single_node(MAJORITY, 2);
         cluster.machines[0].storage.set_plan(Plan::slow(seed, 3));
         let counts_by_key = new_counts();
         start_writers(&cluster, &counts_by_key);
@@ -88,7 +88,7 @@ fn every_write_takes_effect_once_while_other_nodes_join() {
 #[test]
 fn acknowledged_writes_survive_a_kill() {
     for seed in 0..8 {
-        let mut cluster = Cluster::single_node(BALANCED, 2);
+        let mut cluster = Cluster::single_node(MAJORITY, 2);
         cluster.machines[0].storage.set_plan(Plan::slow(seed, 3));
         let counts_by_key = new_counts();
         start_writers(&cluster, &counts_by_key);

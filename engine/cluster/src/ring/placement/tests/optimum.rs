@@ -17,7 +17,7 @@ pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usiz
     let member_node = |member: usize| 2 + ranges + ranges * zones.len() + member;
     let mut flow = Flow::new(member_node(members.len()));
     for (range, row) in old.rows().enumerate() {
-        flow.add_edge(source, range_node(range), new.copies() as i64, 0);
+        flow.add_edge(source, range_node(range), new.replica_count() as i64, 0);
         for (index, zone) in zones.iter().enumerate() {
             let of_zone = members.iter().filter(|member| member.zone == **zone);
             let load: usize = of_zone.map(|member| loads[&member.id]).sum();
@@ -38,7 +38,7 @@ pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usiz
         flow.add_edge(member_node(index), sink, loads[&member.id] as i64, 0);
     }
     let (amount, cost) = flow.run(source, sink);
-    assert_eq!(amount as usize, ranges * new.copies());
+    assert_eq!(amount as usize, ranges * new.replica_count());
     cost.rem_euclid(1_000_000) as usize
 }
 

@@ -82,7 +82,10 @@ impl Cluster {
         if self.active().is_empty() {
             assert_eq!(new, self.table);
         } else {
-            assert_eq!(new.copies(), self.replica_count.min(self.active().len()));
+            assert_eq!(
+                new.replica_count(),
+                self.replica_count.min(self.active().len())
+            );
             self.assert_shares(&new);
             self.assert_spread(&new);
             let added = moves(&self.table, &new).added.len();
@@ -104,7 +107,7 @@ impl Cluster {
         let is_active = |id: &NodeId| active.iter().any(|member| member.id == *id);
         assert!(replicas.keys().all(is_active));
         let weights: f64 = active.iter().map(|member| f64::from(member.weight)).sum();
-        let per_weight = self.replicas_per_weight(table.copies());
+        let per_weight = self.replicas_per_weight(table.replica_count());
         for member in active {
             let weight = f64::from(member.weight);
             let ideal = ranges * (per_weight * weight).min(1.0);
@@ -166,7 +169,7 @@ proptest! {
                 continue;
             }
             let nodes = cluster.active().len();
-            assert_even(&replica_counts(&cluster.table), nodes, 32 * cluster.table.copies());
+            assert_even(&replica_counts(&cluster.table), nodes, 32 * cluster.table.replica_count());
             assert_even(&leader_counts(&cluster.table), nodes, 32);
         }
     }

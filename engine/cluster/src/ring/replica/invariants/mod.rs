@@ -57,7 +57,7 @@ fn require(holds: bool, invariant: &'static str) -> Check {
 impl Replica {
     /// Runs `action`, and then checks the invariants if they are enabled.
     #[inline]
-    pub(super) fn checked<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn with_checks<T>(&mut self, action: impl FnOnce(&mut Self) -> T) -> T {
         let is_on = !matches!(self.options.checks, InvariantChecks::Off);
         let before = is_on.then(|| StateSummary::of(self));
         let result = action(self);

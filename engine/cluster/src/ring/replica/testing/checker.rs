@@ -1,7 +1,7 @@
 //! Safety properties that must hold after every step, under any schedule.
 //!
 //! Each violation message starts with the name of its check. Checks that rely on an acknowledged write surviving its leader
-//! run only with quorums that guarantee it, and not after an election by flagged replicas (rule 9).
+//! run only with quorums that guarantee it, and not after an election by replicas that may have lost entries (rule 9).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,7 +107,7 @@ pub(in crate::ring::replica) struct Checker {
     acknowledged: BTreeMap<LogId, WriteId>,
     /// The highest index that an acknowledged write or a strong read has exposed.
     min_read_index: Index,
-    /// Entries of earlier terms may have been lost in an election by flagged replicas.
+    /// Entries of earlier terms may be gone, after an election by replicas that may have lost entries.
     min_checked_term: Term,
 }
 

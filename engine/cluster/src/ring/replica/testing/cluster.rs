@@ -255,7 +255,7 @@ impl Cluster {
             Effect::Digest { at, .. } => disk.digest(at),
             Effect::ReadLog(request) => disk.read_log(request, self.retains_log),
             Effect::Appended { .. } => {}
-            Effect::DiscardParts => disk.discard_chunks(),
+            Effect::DiscardParts => disk.discard_parts(),
             Effect::SnapshotOpen { id } => disk.snapshot_open(id),
             Effect::SnapshotRead { id, number } => disk.snapshot_read(id, number),
             Effect::SnapshotClose { id } => disk.snapshot_close(id),
@@ -264,21 +264,21 @@ impl Cluster {
                 number,
                 bytes,
                 last,
-            } => disk.chunk_store(id, number, bytes, last),
+            } => disk.store_part(id, number, bytes, last),
             Effect::SnapshotInstall { head, state } => {
                 self.checker.on_hard_state(id, &mut node.shadow, state);
                 node.shadow.begin_install(head.at, state);
                 disk.install(head, state);
             }
-            Effect::WriteLost {
+            Effect::SaveLostWrites {
                 entries,
                 last_common,
             } => {
                 self.checker.on_lost(&entries);
-                disk.write_lost(entries, last_common);
+                disk.save_lost_writes(entries, last_common);
             }
             Effect::Destroy => self.destroy(id),
-            Effect::Trace(event) => self.observe(id, event),
+            Effect::Trace(event) => self.on_event(id, event),
         }
     }
 
@@ -338,7 +338,7 @@ impl Cluster {
         self.forget_requests(id);
     }
 
-    fn observe(&mut self, id: NodeId, event: Event) {
+    fn on_event(&mut self, id: NodeId, event: Event) {
         if let Event::Elected {
             term,
             by_flagged: true,
@@ -357,7 +357,7 @@ impl Cluster {
         self.pending.retain(|_, (node, _)| *node != id);
     }
 
-    /// Delivers a message. A node without a replica creates one if the message is a leader's append or snapshot chunk.
+    /// Delivers a message. A node without a replica creates one if the message is a leader's append or snapshot part.
     pub(super) fn receive(&mut self, message: Message) {
         let (options, to) = (self.options.clone(), message.to);
         let node = self.node_mut(to.node);

@@ -237,7 +237,7 @@ impl Cluster {
 
     pub fn read(&mut self, node: u64, level: ReadLevel) -> RequestId {
         let is_strong = match level {
-            ReadLevel::Configured => self.checker.reads_are_strong,
+            ReadLevel::Default => self.checker.reads_are_strong,
             ReadLevel::Strong { .. } => true,
             ReadLevel::Weak => false,
         };
@@ -246,7 +246,7 @@ impl Cluster {
     }
 
     pub fn change(&mut self, node: u64, change: ConfigChange) -> RequestId {
-        let input = |request| Input::Change { request, change };
+        let input = |request| Input::ChangeConfig { request, change };
         self.submit(node, RequestKind::Other, input)
     }
 
@@ -307,7 +307,8 @@ impl Cluster {
 
     /// The number of scrubs so far in which no digest had a majority.
     pub fn inconclusive_scrubs(&self) -> usize {
-        let is_inconclusive = |(_, event): &&(_, Event)| matches!(event, Event::Undecided { .. });
+        let is_inconclusive =
+            |(_, event): &&(_, Event)| matches!(event, Event::ScrubInconclusive { .. });
         self.events.iter().filter(is_inconclusive).count()
     }
 
@@ -325,7 +326,7 @@ impl Cluster {
     pub fn is_done(&self, request: RequestId) -> bool {
         matches!(
             self.outcome(request),
-            Some(Outcome::Done { .. } | Outcome::Read { .. } | Outcome::Changed(_))
+            Some(Outcome::Done { .. } | Outcome::Read { .. } | Outcome::ConfigChanged(_))
         )
     }
 

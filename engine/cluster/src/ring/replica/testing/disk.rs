@@ -14,7 +14,7 @@ use crate::ring::effect::{HardState, Input, LogRequest, Record};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::message::SnapshotHead;
+use crate::ring::message::SnapshotHeader;
 use crate::ring::replica::RecoveredReplica;
 use trilith_redis::command::Reply;
 use trilith_store::ranges::LoggedEntries;
@@ -46,7 +46,7 @@ enum LogItem {
         synced: bool,
     },
     Install {
-        head: SnapshotHead,
+        head: SnapshotHeader,
         state: HardState,
         parts: Vec<Bytes>,
     },
@@ -203,7 +203,7 @@ impl Disk {
         self.state.corrupt(mask);
     }
 
-    pub(super) fn write_lost(&mut self, entries: Vec<Arc<Entry>>, last_common: LogId) {
+    pub(super) fn save_lost_writes(&mut self, entries: Vec<Arc<Entry>>, last_common: LogId) {
         self.lost.push((entries, last_common));
     }
 
@@ -248,7 +248,7 @@ impl Disk {
         self.responses.push_back(Input::LogRead { request, found });
     }
 
-    pub(super) fn chunk_store(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
+    pub(super) fn store_part(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
         let is_known = matches!(self.incoming, Some((known, ..)) if known == id);
         if number == 0 && !is_known {
             self.incoming = Some((id, Vec::new(), false));
@@ -265,11 +265,11 @@ impl Disk {
         self.responses.push_back(Input::PartStored { id, next });
     }
 
-    pub(super) fn discard_chunks(&mut self) {
+    pub(super) fn discard_parts(&mut self) {
         self.incoming = None;
     }
 
-    pub(super) fn install(&mut self, head: SnapshotHead, state: HardState) {
+    pub(super) fn install(&mut self, head: SnapshotHeader, state: HardState) {
         let (id, parts, is_complete) = self.incoming.take().unwrap_or_default();
         if id != head.id || !is_complete {
             let violation = format!("snapshot {} is installed without its parts", head.id);
@@ -389,7 +389,7 @@ impl Disk {
         }
     }
 
-    fn replace_state(&mut self, head: SnapshotHead, state: HardState, parts: &[Bytes]) {
+    fn replace_state(&mut self, head: SnapshotHeader, state: HardState, parts: &[Bytes]) {
         // Drop the tasks from before the snapshot, because it replaces the state.
         while let Some(task) = self.tasks.pop_front() {
             if matches!(task, StateTask::Installing) {
@@ -399,7 +399,7 @@ impl Disk {
         self.state.install(parts.iter(), self.merges_snapshots);
         self.state.at = head.at;
         self.state.time_ms = head.time_ms;
-        self.state.configuration = (head.configured_at, head.configuration);
+        self.state.configuration = (head.config_index, head.configuration);
         (self.retained, self.retained_base) = (BTreeMap::new(), head.at);
         self.flushed = self.state.clone();
         self.synced = LogImage {

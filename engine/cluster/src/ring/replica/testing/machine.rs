@@ -82,7 +82,7 @@ fn mix(a: u64, b: u64) -> u64 {
 /// Hashes an entry. Tests assume that there are no collisions.
 pub(super) fn fingerprint(entry: &Entry) -> u64 {
     let content = match &entry.content {
-        Content::Empty => 1,
+        Content::NoOp => 1,
         Content::Command(payload) => payload.iter().fold(2, |sum, &byte| mix(sum, byte.into())),
         Content::Configuration(_) => {
             let members = entry.configuration().map(|next| next.members());
@@ -113,7 +113,7 @@ impl State {
         self.time_ms = entry.time_ms;
         self.history_hash = mix(self.history_hash, fingerprint(entry));
         match &entry.content {
-            Content::Empty => None,
+            Content::NoOp => None,
             Content::Configuration(_) => {
                 let next = entry.configuration().unwrap();
                 self.configuration = (entry.index, next);

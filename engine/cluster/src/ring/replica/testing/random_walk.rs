@@ -82,7 +82,7 @@ impl RandomWalk {
         let writes_survive = Quorum::new(n, w, r).is_ok_and(Quorum::writes_survive);
         let options = Options {
             // Entries must still be in memory to be listed in the lost-writes file.
-            keep_bytes: if writes_survive { 600 } else { 1 << 20 },
+            retained_bytes: if writes_survive { 600 } else { 1 << 20 },
             unapplied_bytes: 900,
             announces_commits: self.seed % 4 == 3,
             message_bytes: 300,
@@ -290,7 +290,7 @@ impl Walker {
             0 => ReadLevel::Weak,
             1 => ReadLevel::Strong { min_replicas: 2 },
             2 => ReadLevel::Strong { min_replicas: 0 },
-            _ => ReadLevel::Configured,
+            _ => ReadLevel::Default,
         };
         self.cluster.read(node, level);
     }
@@ -389,8 +389,8 @@ impl Walker {
             let description = cluster.describe();
             return cluster.checker.add_violation("no leader", description);
         }
-        // A leader that is being removed waits a while for writes that too few replicas remain to acknowledge, and one
-        // change may follow another.
+        // Allow a long time: a leader that is being removed waits for pending writes, which the remaining replicas may be
+        // too few to acknowledge, and one membership change may follow another.
         if !cluster.run_until(10_000, Cluster::has_converged) {
             let description = cluster.describe();
             return cluster.checker.add_violation("no agreement", description);

@@ -86,7 +86,7 @@ fn election_by_majority_with_quorums_3_1_3_is_detected() {
 fn a_strong_read_on_any_replica_sees_acknowledged_writes() {
     let mut cluster = cluster((3, 3, 1), 3, None);
     for node in 1..=3 {
-        let read = cluster.read(node, ReadLevel::Configured);
+        let read = cluster.read(node, ReadLevel::Default);
         cluster.run(200);
         assert!(cluster.is_done(read), "{node}: {:?}", cluster.outcome(read));
         assert_eq!(cluster.disk(node).state().length(0), 1);
@@ -147,7 +147,7 @@ fn a_weak_read_reports_its_staleness() {
     let mut cluster = cluster((3, 1, 1), 3, None);
     cluster.isolate(3);
     cluster.run(300);
-    let read = cluster.read(3, ReadLevel::Configured);
+    let read = cluster.read(3, ReadLevel::Default);
     let Some(Outcome::Read { behind_ms, .. }) = cluster.outcome(read) else {
         panic!("{:?}", cluster.outcome(read));
     };

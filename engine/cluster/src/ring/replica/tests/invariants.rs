@@ -30,7 +30,7 @@ fn progress(replica: &mut Replica) -> &mut FollowerProgress {
 }
 
 fn push_in_term(replica: &mut Replica, term: u64) {
-    let entry = replica.next_entry(Content::Empty);
+    let entry = replica.next_entry(Content::NoOp);
     replica.push(Arc::new(Entry { term, ..entry }));
 }
 
@@ -39,9 +39,9 @@ fn push_in_term(replica: &mut Replica, term: u64) {
 fn assert_violates(mut replica: Replica, invariant: &str, change: fn(&mut Replica)) {
     let violations = Violations::default();
     replica.options.checks = InvariantChecks::Report(violations.clone());
-    replica.checked(|_| ());
+    replica.with_checks(|_| ());
     assert_eq!(violations.take(), [""; 0]);
-    replica.checked(change);
+    replica.with_checks(change);
     let messages = violations.take();
     let is_reported = messages.iter().any(|text| text.contains(invariant));
     assert!(is_reported, "{messages:?}");

@@ -257,7 +257,7 @@ fn replication_to_learners_respects_the_byte_limit() {
 #[test]
 fn a_snapshot_is_not_resent_to_a_learner_that_waits_for_entries() {
     let options = Options {
-        keep_bytes: 600,
+        retained_bytes: 600,
         trace: true,
         ..Options::default()
     };

@@ -56,8 +56,8 @@ fn walks_with_full_disks_converge() {
         for seed in 0..40 {
             let mut walk = RandomWalk::new(nwr, seed);
             walk.faults.disk_full = 30;
-            // Little is committed here, so a configuration may be lost. Only their nodes would remove the replicas that it
-            // had added.
+            // Few entries are committed here, so a configuration may be lost. The replicas that it added would remain,
+            // because only a whole node removes such orphans.
             walk.faults.config_change = 0;
             assert_walk_passes(walk);
             // If acknowledged writes may be lost, the guarantees for membership changes do not hold either.

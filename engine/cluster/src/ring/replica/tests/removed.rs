@@ -27,7 +27,7 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
     assert_eq!(cluster.deliver(is_forwarded), 1);
 }
 
-/// A void voter cannot campaign, which is how other voters discover that they were removed.
+/// Voters normally discover their removal by campaigning, which a void (diverged) voter cannot do.
 #[test]
 fn a_voter_that_has_lost_its_state_probes() {
     let cluster = cluster((3, 1, 1), 3, None);

@@ -138,7 +138,7 @@ fn a_duplicate_replace_message_is_ignored() {
     assert!(!cluster.replica(2).state().void);
 }
 
-/// A void leader could apply nothing, and no replica would send it a snapshot.
+/// A leader with diverged state could apply nothing, and no replica would send it a snapshot.
 #[test]
 fn a_candidate_found_to_be_divergent_stops_campaigning() {
     let mut cluster = traced_cluster((3, 2, 2));

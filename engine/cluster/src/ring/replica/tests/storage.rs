@@ -187,7 +187,7 @@ fn a_snapshot_replaces_the_state_and_merges_nothing() {
 #[test]
 fn an_isolated_leader_reports_lost_writes_beyond_its_retention_limit() {
     let options = Options {
-        keep_bytes: 200,
+        retained_bytes: 200,
         ..Options::default()
     };
     let mut cluster = Cluster::with_options((3, 1, 1), 3, options, FsyncPolicy::Always, 1);
@@ -216,7 +216,7 @@ fn an_isolated_leader_reports_lost_writes_beyond_its_retention_limit() {
 #[test]
 fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
     let options = Options {
-        keep_bytes: 0,
+        retained_bytes: 0,
         ..Options::default()
     };
     let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);

@@ -3,7 +3,7 @@
 use super::*;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::testing::parse;
-use trilith_redis::command::{Bounds, Quota, Transaction, bounded_payload};
+use trilith_redis::command::{ApplyParams, Quota, Transaction, payload_with_params};
 use trilith_store::db::Range;
 
 const RANGE: RangeId = 5;
@@ -53,12 +53,12 @@ fn random_command(rng: &mut Random, tag: &str) -> Command {
 fn random_log(seed: u64) -> Vec<Arc<Entry>> {
     let mut rng = Random::new(seed);
     let tag = String::from_utf8(key(RANGE, 0).into()).unwrap();
-    let bounds = Bounds {
+    let params = ApplyParams {
         limits: Limits {
             packed_bytes: 300,
             chunk_bytes: 128,
         },
-        ..Bounds::with_quota(Quota::Memory(24 << 10))
+        ..ApplyParams::with_quota(Quota::Memory(24 << 10))
     };
     let next = |index| {
         let command = match rng.below(400) {
@@ -69,7 +69,7 @@ fn random_log(seed: u64) -> Vec<Arc<Entry>> {
             }
             _ => random_command(&mut rng, &tag),
         };
-        let payload = bounded_payload(&command, Some(bounds));
+        let payload = payload_with_params(&command, Some(params));
         entry(1, index, Content::Command(payload))
     };
     (1..=2_000).map(next).collect()
@@ -137,7 +137,7 @@ fn with_one_long_segment() -> Process {
         segment_bytes: 64 << 20,
         ..options(Sync::No)
     };
-    Process::bootstrap_with(&[RANGE], &replicated(), options)
+    Process::bootstrap_with(&[RANGE], &two_voters(), options)
 }
 
 #[test]

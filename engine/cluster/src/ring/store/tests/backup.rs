@@ -82,12 +82,12 @@ fn a_backup_keeps_deadlines_and_omits_expired_keys() {
 fn only_entries_that_modify_keys_advance_the_last_change() {
     let process = Process::with_ranges(&[2, 3]);
     assert_eq!(last_change(&process, 2), Position::default());
-    process.commit(2, &[put(2, 1, 1, b"one"), empty(1, 2)]);
+    process.commit(2, &[put(2, 1, 1, b"one"), no_op(1, 2)]);
     assert_eq!(last_change(&process, 2), position(1, 1));
     assert_eq!(backup(&process, 2).position(), position(1, 2));
     // A command without effect.
     let missing = command(1, 3, &Command::Del(vec![key(2, 9)]));
-    process.commit(2, &[missing, empty(2, 4)]);
+    process.commit(2, &[missing, no_op(2, 4)]);
     assert_eq!(last_change(&process, 2), position(1, 1));
     process.commit(3, &[put(3, 1, 1, b"of another range")]);
     assert_eq!(last_change(&process, 2), position(1, 1));
@@ -100,12 +100,12 @@ fn only_entries_that_modify_keys_advance_the_last_change() {
 #[test]
 fn no_change_is_missed_after_a_restart() {
     let process = Process::with_ranges(&[2]);
-    process.commit(2, &[put(2, 1, 1, b"one"), empty(1, 2)]);
+    process.commit(2, &[put(2, 1, 1, b"one"), no_op(1, 2)]);
     process.flush();
     let process = process.kill();
     // After a restart, the last flushed entry counts as the last change.
     assert_eq!(last_change(&process, 2), position(1, 2));
-    process.commit(2, &[empty(1, 3)]);
+    process.commit(2, &[no_op(1, 3)]);
     assert_eq!(last_change(&process, 2), position(1, 2));
     process.commit(2, &[put(2, 1, 4, b"four")]);
     let process = process.kill();

@@ -51,7 +51,7 @@ fn write_log(process: &Process, retention: u64) -> Vec<Arc<Entry>> {
     entries
 }
 
-fn tables(process: &Process) -> usize {
+fn table_count(process: &Process) -> usize {
     let objects = process.storage.objects().into_iter();
     let tables = objects.filter(|(object, _)| matches!(object, Object::Table(_)));
     tables.count()
@@ -187,14 +187,14 @@ fn an_abandoned_snapshot_leaves_no_files() {
         for (number, part) in all_parts[..20].iter().enumerate() {
             store_part(target, 8, (id, number), part, false).unwrap();
         }
-        tables(target)
+        table_count(target)
     };
     assert_eq!(store_partially(&target, 1), store_partially(&target, 2));
     let target = target.kill();
-    assert!(tables(&target) > 1 && target.store.receiving_ranges() == [8]);
+    assert!(table_count(&target) > 1 && target.store.receiving_ranges() == [8]);
     let discard = target.store.discard_snapshot_parts(8);
     target.block_on(discard).unwrap();
-    assert_eq!(tables(&target), 0);
+    assert_eq!(table_count(&target), 0);
     assert_eq!(target.kill().store.receiving_ranges(), []);
 }
 

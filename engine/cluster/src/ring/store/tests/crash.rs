@@ -110,7 +110,7 @@ impl Workload<'_> {
         self.history
             .begin(range, |model| model.destroyed = Some(false));
         self.store
-            .create_replica(range, initial_member(), &replicated())
+            .create_replica(range, initial_member(), &two_voters())
             .await?;
         self.history.mark_durable(Durability::Synced);
         Ok(())
@@ -165,12 +165,12 @@ impl Workload<'_> {
             model.term = 9;
             model.log = (1..=5).map(|index| (8, index)).collect();
         });
-        let head = SnapshotHead {
+        let head = SnapshotHeader {
             id: 5,
             at: LogId { term: 8, index: 5 },
             time_ms: NOW_MS,
-            configuration: replicated(),
-            configured_at: 0,
+            configuration: two_voters(),
+            config_index: 0,
         };
         store.install_snapshot(B, &head, state(9, None)).await?;
         self.history.mark_durable(Durability::Synced);
@@ -199,7 +199,7 @@ fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -
 /// Writes to a third range, so that flushes, WAL rotations and trims overlap with the workload.
 async fn keep_busy(store: &Store) -> Result<()> {
     store
-        .create_replica(C, initial_member(), &replicated())
+        .create_replica(C, initial_member(), &two_voters())
         .await?;
     for index in 1..=40 {
         commit(store, C, &[put(C, 1, index, &[index as u8; 1500])]).await?;

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn segments(process: &Process) -> usize {
+fn segment_count(process: &Process) -> usize {
     process.store.db().stats().segments
 }
 
@@ -17,13 +17,13 @@ fn fill(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
 #[test]
 fn a_flush_persists_and_reports_the_applied_index() {
     let process = Process::with_ranges(&[1, 2]);
-    let (flushes_before, before) = process.store.ranges().flushed();
+    let (flushes_before, before) = process.store.ranges().flushed_indexes();
     assert_eq!(before, [(1, 0), (2, 0)]);
     process.log(1, &[Record::HardState(state(5, Some(7)))]);
-    process.commit(1, &[put(1, 5, 1, b"x"), empty(5, 2)]);
+    process.commit(1, &[put(1, 5, 1, b"x"), no_op(5, 2)]);
     process.log(1, &as_records(&[put(1, 5, 3, b"later")]));
     process.flush();
-    let (flushes, after) = process.store.ranges().flushed();
+    let (flushes, after) = process.store.ranges().flushed_indexes();
     assert!(flushes > flushes_before);
     assert_eq!(after, [(1, 2), (2, 0)]);
     let process = process.kill();
@@ -44,7 +44,7 @@ fn an_idle_range_does_not_pin_the_log() {
     process.log(2, &as_records(&waiting));
     fill(&process, 1, 0, 100);
     process.flush();
-    assert!(segments(&process) <= 2, "{}", segments(&process));
+    assert!(segment_count(&process) <= 2, "{}", segment_count(&process));
     let mut objects = process.storage.objects().into_iter();
     let first = objects.find_map(|(object, _)| match object {
         Object::Segment(id) => Some(id),
@@ -52,7 +52,7 @@ fn an_idle_range_does_not_pin_the_log() {
     });
     assert!(first.unwrap() > 1, "the first segment is still there");
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
-        let survivor = process.storage.survivor(mode);
+        let survivor = process.storage.after_crash(mode);
         let restarted = Process::start(&survivor);
         assert_eq!(restarted.range(2).entries, waiting);
         assert_eq!(restarted.range(2).state.term, 9);
@@ -70,9 +70,9 @@ fn overwritten_entries_do_not_reappear_when_a_segment_is_deleted() {
     fill(&process, 1, 0, 20);
     process.log(2, &as_records(&[put(2, 1, 2, b"dead")]));
     process.log(2, &as_records(&[put(2, 2, 1, b"alive")]));
-    assert!(segments(&process) > 1);
+    assert!(segment_count(&process) > 1);
     process.flush();
-    assert_eq!(segments(&process), 1);
+    assert_eq!(segment_count(&process), 1);
     let process = process.kill();
     assert_eq!(process.entry_ids(2), [(2, 1)]);
 }
@@ -81,11 +81,11 @@ fn overwritten_entries_do_not_reappear_when_a_segment_is_deleted() {
 fn the_wal_is_trimmed_even_if_no_key_changes() {
     let process = Process::with_ranges(&[1]);
     for index in 1..=2000 {
-        process.commit(1, &[empty(1, index)]);
+        process.commit(1, &[no_op(1, index)]);
     }
     process.runtime.run_until_idle();
     process.runtime.advance(Duration::from_secs(3));
-    assert!(segments(&process) <= 6, "{}", segments(&process));
+    assert!(segment_count(&process) <= 6, "{}", segment_count(&process));
     let process = process.kill();
     assert!(process.range(1).applied.index > 0);
     let last = process.range(1).entries.last().map(|entry| entry.index);

@@ -14,7 +14,7 @@ const BATCHES: u64 = 8;
 const FLUSHES: usize = 8;
 
 /// The last acknowledged index of each range.
-type Acknowledged = RefCell<BTreeMap<RangeId, u64>>;
+type AckedIndexes = RefCell<BTreeMap<RangeId, u64>>;
 
 /// The entries of a range's `batch`th batch.
 fn batch(range: RangeId, batch: u64) -> impl Iterator<Item = LocalEntry> {
@@ -25,7 +25,7 @@ fn batch(range: RangeId, batch: u64) -> impl Iterator<Item = LocalEntry> {
     })
 }
 
-async fn write(store: &Store, range: RangeId, acknowledged: &Acknowledged) -> Result<()> {
+async fn write(store: &Store, range: RangeId, acknowledged: &AckedIndexes) -> Result<()> {
     for number in 0..BATCHES {
         let replies = Submission::default();
         let ticket = loop {
@@ -39,7 +39,7 @@ async fn write(store: &Store, range: RangeId, acknowledged: &Acknowledged) -> Re
                 appended => break appended?,
             }
         };
-        store.ranges().finish(ticket).await?;
+        store.ranges().await_applied(ticket).await?;
         let expected = vec![PipelineResult::Reply(Reply::OK); BATCH_LEN as usize];
         assert_eq!(replies.take().requests.results, expected);
         let last = (number + 1) * BATCH_LEN;
@@ -56,7 +56,7 @@ async fn flush(store: &Store) -> Result<()> {
     Ok(())
 }
 
-fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Result<()> {
+fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &AckedIndexes) -> Result<()> {
     let runtime = TestRuntime::new(4);
     let result = runtime.block_on(async {
         let (store, _) = Store::open(storage.clone(), runtime.clone(), crash_options(sync)).await?;
@@ -71,7 +71,7 @@ fn run(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged) -> Resu
     result
 }
 
-fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survives: bool) {
+fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &AckedIndexes, survives: bool) {
     let process = Process::start_with(storage, crash_options(sync)).unwrap();
     for recovered in &process.recovered {
         let range = recovered.range;
@@ -100,12 +100,12 @@ fn check(storage: &FaultyStorage, sync: Sync, acknowledged: &Acknowledged, survi
 fn check_every_failure(sync: Sync, seed: u64, fault: &Fault) {
     let plan = || Plan::slow(seed, 4);
     let baseline = FaultyStorage::with_plan(plan());
-    run(&baseline, sync, &Acknowledged::default()).unwrap();
+    run(&baseline, sync, &AckedIndexes::default()).unwrap();
     let mut completed = 0;
     for index in 1..baseline.operations() {
         let plan = plan().once(When::index(index), fault.clone());
         let storage = FaultyStorage::with_plan(plan);
-        let acknowledged = Acknowledged::default();
+        let acknowledged = AckedIndexes::default();
         let result = run(&storage, sync, &acknowledged);
         completed += u64::from(result.is_ok());
         eprintln!("operation {index}, {fault:?}, {sync:?}, seed {seed}: {result:?}");
@@ -121,11 +121,11 @@ fn check_every_failure(sync: Sync, seed: u64, fault: &Fault) {
 fn check_every_crash(sync: Sync, seed: u64) {
     let plan = || Plan::slow(seed, 4);
     let baseline = FaultyStorage::with_plan(plan());
-    run(&baseline, sync, &Acknowledged::default()).unwrap();
+    run(&baseline, sync, &AckedIndexes::default()).unwrap();
     for point in Plan::every_crash(baseline.operations()) {
         let crash = Fault::Crash(point.moment);
         let storage = FaultyStorage::with_plan(plan().once(When::index(point.index), crash));
-        let acknowledged = Acknowledged::default();
+        let acknowledged = AckedIndexes::default();
         let _crashed = run(&storage, sync, &acknowledged);
         for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
             let survives = mode == CrashMode::ProcessKilled || sync == Sync::Always;
@@ -148,7 +148,7 @@ fn a_flush_keeps_durable_but_unapplied_entries_in_the_wal() {
     let (ranges, replies) = (process.store.ranges(), Submission::default());
     let append = |range, number| ranges.append_local(batch(range, number), &replies);
     let ticket = append(3, 0).unwrap();
-    process.block_on(ranges.finish(ticket)).unwrap();
+    process.block_on(ranges.await_applied(ticket)).unwrap();
     // More than a segment of entries that are not applied.
     for number in 0..3 {
         let _ticket = append(4, number).unwrap();
@@ -173,13 +173,13 @@ fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
     }
 }
 
-/// Otherwise no apply batch would span connections.
+/// If each writer applied only its own entries, no apply batch would span connections.
 #[test]
 fn the_first_writer_applies_all_entries_that_share_its_write() {
     let process = Process::bootstrap(&RANGES, &single_voter());
     let (ranges, replies) = (process.store.ranges(), Submission::default());
     let append = |range| ranges.append_local(batch(range, 0).take(1), &replies);
     let tickets = RANGES.map(|range| append(range).unwrap());
-    process.block_on(ranges.finish(tickets[0])).unwrap();
+    process.block_on(ranges.await_applied(tickets[0])).unwrap();
     assert_eq!(replies.take().requests.results.len(), RANGES.len());
 }

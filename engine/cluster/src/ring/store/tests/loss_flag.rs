@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns a store with a hard state and an entry that other nodes may rely on.
 fn with_entry(sync: Sync) -> Process {
-    let process = Process::bootstrap_with(&[5], &replicated(), options(sync));
+    let process = Process::bootstrap_with(&[5], &two_voters(), options(sync));
     process.log(5, &[Record::HardState(state(4, Some(7)))]);
     process.log(5, &as_records(&[put(5, 4, 1, b"x")]));
     process

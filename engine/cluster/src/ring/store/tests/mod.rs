@@ -15,7 +15,7 @@ mod repair;
 mod replace;
 mod replace_readers;
 mod state;
-mod warm;
+mod warm_restart;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ use crate::ring::effect::{HardState, Record};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::message::SnapshotHead;
+use crate::ring::message::SnapshotHeader;
 use crate::ring::replica::RecoveredReplica;
 use trilith_redis::command::{Command, Deadline, Expiry, Reply, command_payload};
 use trilith_redis::slot::{range_of_slot, slot_of};
@@ -64,7 +64,7 @@ fn options(sync: Sync) -> Options {
     }
 }
 
-/// For tests that open a store at every crash point. Opening zeroes the whole budget.
+/// Options with a small memory budget, for tests that open a store at every crash point: opening zeroes all of it.
 fn crash_options(sync: Sync) -> Options {
     Options {
         memory_bytes: 1 << 20,
@@ -91,7 +91,7 @@ impl Process {
 
     /// Creates a store with replicas of these ranges.
     fn with_ranges(ranges: &[RangeId]) -> Self {
-        Self::bootstrap(ranges, &replicated())
+        Self::bootstrap(ranges, &two_voters())
     }
 
     fn bootstrap(ranges: &[RangeId], members: &Configuration) -> Self {
@@ -166,10 +166,12 @@ impl Process {
 
     fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
         let (range, database) = (range as u16, 0);
-        let home = Namespace { range, database };
+        let namespace = Namespace { range, database };
         let (mut keys, mut budget) = (Vec::new(), KeyBudget::new(100));
         let add = |key: &[u8], key_type| keys.push((Bytes::copy_from_slice(key), key_type));
-        let listing = self.store.keys(home, (b"", None), &mut budget, now_ms, add);
+        let listing = self
+            .store
+            .keys(namespace, (b"", None), &mut budget, now_ms, add);
         self.block_on(listing).unwrap();
         keys
     }
@@ -188,7 +190,7 @@ impl Process {
         assert!(report.is_sound(), "{:?}", report.problems);
     }
 
-    fn install(&self, range: RangeId, head: &SnapshotHead, state: HardState) -> Result<()> {
+    fn install(&self, range: RangeId, head: &SnapshotHeader, state: HardState) -> Result<()> {
         self.block_on(self.store.install_snapshot(range, head, state))
     }
 
@@ -227,7 +229,7 @@ fn initial_member() -> Member {
 }
 
 /// A configuration with a second voter, so that entries are applied only once they are declared committed.
-fn replicated() -> Configuration {
+fn two_voters() -> Configuration {
     Configuration::initial(&[NODE, NodeId(8)], Quorum::new(2, 2, 1).unwrap())
 }
 
@@ -253,7 +255,7 @@ fn range_of_key(key: &[u8]) -> RangeId {
     range_of_slot(slot_of(key)).into()
 }
 
-/// The crash modes to test: the two exact ones and a random torn one, or all if `TRILITH_LONG` is set.
+/// The crash modes to test: a process kill, a power loss and a random torn write, or all if `TRILITH_LONG` is set.
 fn modes_to_check(rng: &mut Random) -> Vec<CrashMode> {
     let modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
     if std::env::var("TRILITH_LONG").is_ok() {
@@ -282,8 +284,8 @@ fn entry(term: u64, index: u64, content: Content) -> Arc<Entry> {
     })
 }
 
-fn empty(term: u64, index: u64) -> Arc<Entry> {
-    entry(term, index, Content::Empty)
+fn no_op(term: u64, index: u64) -> Arc<Entry> {
+    entry(term, index, Content::NoOp)
 }
 
 /// Returns an entry that sets key number `index` of the range.

@@ -7,21 +7,21 @@ use trilith_store::Db;
 fn a_new_store_is_empty_and_a_bootstrapped_range_survives_a_crash() {
     let process = Process::start(&FaultyStorage::new());
     assert!(process.recovered.is_empty());
-    process.create_replicas(&[4], &replicated()).unwrap();
+    process.create_replicas(&[4], &two_voters()).unwrap();
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
-        let survivor = process.storage.survivor(mode);
+        let survivor = process.storage.after_crash(mode);
         let reopened = Process::start(&survivor);
         let [recovered] = &reopened.recovered[..] else {
             panic!("{:?}", reopened.recovered)
         };
         assert_eq!((recovered.range, recovered.me), (4, initial_member()));
-        assert_eq!(recovered.configurations, [(0, replicated())]);
+        assert_eq!(recovered.configurations, [(0, two_voters())]);
         assert_eq!(recovered.state.term, 0);
         assert_eq!((recovered.applied, recovered.base), Default::default());
         assert!(recovered.entries.is_empty());
         reopened.runtime.kill_all();
     }
-    let duplicate = process.create_replicas(&[4], &replicated());
+    let duplicate = process.create_replicas(&[4], &two_voters());
     assert_eq!(duplicate.unwrap_err().kind(), ErrorKind::Invalid);
 }
 
@@ -30,7 +30,7 @@ fn every_kind_of_record_is_recovered() {
     let process = Process::with_ranges(&[2]);
     let members = Configuration::initial(&[NODE, NodeId(8)], Quorum::SINGLE);
     let entries = [
-        empty(1, 1),
+        no_op(1, 1),
         put(2, 1, 2, b"two"),
         entry(2, 3, Content::from(&members)),
         put(2, 2, 4, b"four"),
@@ -46,7 +46,7 @@ fn every_kind_of_record_is_recovered() {
     let recovered = process.range(2);
     assert_eq!(recovered.entries, entries[..3]);
     assert_eq!(recovered.state, newest);
-    assert_eq!(recovered.configurations, [(0, replicated()), (3, members)]);
+    assert_eq!(recovered.configurations, [(0, two_voters()), (3, members)]);
     assert_eq!(recovered.applied.index, 0);
 }
 
@@ -116,8 +116,8 @@ fn only_the_current_incarnation_may_append() {
     let later = LogId { term: 1, index: 5 };
     assert!(store.append(9, later, &records).is_err());
     assert!(store.append(8, LogId::default(), &records).is_err());
-    assert!(process.block_on(store.apply(8, &[empty(1, 1)])).is_err());
-    assert!(process.create_replicas(&[256], &replicated()).is_err());
+    assert!(process.block_on(store.apply(8, &[no_op(1, 1)])).is_err());
+    assert!(process.create_replicas(&[256], &two_voters()).is_err());
     let empty_command = as_records(&[entry(1, 1, Content::Command(Bytes::new()))]);
     assert!(store.append(9, LogId::default(), &empty_command).is_err());
     process.log(9, &records);

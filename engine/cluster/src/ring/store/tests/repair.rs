@@ -27,7 +27,7 @@ impl Process {
         let process = Self::with_ranges(&[5, 6]);
         process.log(5, &[Record::HardState(state(1, Some(7)))]);
         process.commit(5, &[put(5, 1, 1, b"in tables")]);
-        process.commit(6, &[empty(1, 1)]);
+        process.commit(6, &[no_op(1, 1)]);
         process.flush();
         process.commit(5, &[put(5, 1, 2, b"applied")]);
         let logged = [put(5, 1, 3, b"logged"), put(5, 1, 4, b"to be replaced")];
@@ -72,7 +72,7 @@ fn a_full_disk_stalls_appends_until_space_is_freed() {
         assert_eq!(error.kind(), ErrorKind::Full);
         // Appends queued in the meantime keep their order.
         let second = process.write_in_background(5, &[Record::HardState(state(2, Some(7)))]);
-        let third = process.write_in_background(6, &as_records(&[empty(1, 2), empty(1, 3)]));
+        let third = process.write_in_background(6, &as_records(&[no_op(1, 2), no_op(1, 3)]));
         let fourth = process.write_in_background(6, &[Record::Truncate(3)]);
         let fifth = process.write_in_background(5, &as_records(&[put(5, 2, 5, b"last")]));
         process.sleep_ms(10_000);
@@ -105,7 +105,7 @@ fn a_failed_sync_is_repaired_without_losing_entries() {
         let process = Process::populated();
         let plan = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
         process.storage.set_plan(plan);
-        process.log(6, &as_records(&[empty(1, 2)]));
+        process.log(6, &as_records(&[no_op(1, 2)]));
         let sync = |record| process.log_until(5, &[record], Durability::Synced).unwrap();
         sync(Record::Entry(put(5, 2, 4, b"in doubt")));
         assert!(process.store.transient_error().is_none());

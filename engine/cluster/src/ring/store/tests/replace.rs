@@ -7,13 +7,13 @@ use trilith_redis::command::Paging;
 
 use super::*;
 
-pub(super) fn snapshot_head(id: u64, at: LogId) -> SnapshotHead {
-    SnapshotHead {
+pub(super) fn snapshot_head(id: u64, at: LogId) -> SnapshotHeader {
+    SnapshotHeader {
         id,
         at,
         time_ms: NOW_MS + 1000,
-        configuration: replicated(),
-        configured_at: 3,
+        configuration: two_voters(),
+        config_index: 3,
     }
 }
 
@@ -145,7 +145,7 @@ fn an_install_replaces_data_log_and_hard_state() {
         assert_eq!(recovered.applied, last_id);
         assert_eq!(recovered.applied_time_ms, NOW_MS + 1000);
         assert_eq!(recovered.state, hard_state);
-        assert_eq!(recovered.configurations, [(3, replicated())]);
+        assert_eq!(recovered.configurations, [(3, two_voters())]);
         assert_eq!(target.entry_ids(8), [(6, 61)]);
         check(&target);
         // Entry 61 is logged, but has not been applied since the restart.
@@ -168,7 +168,7 @@ fn an_install_may_lower_the_applied_index() {
     let head = snapshot_head(1, last_id);
     process.install(8, &head, state(3, None)).unwrap();
     assert_eq!(process.store.dbsize(), 1);
-    assert_eq!(process.store.ranges().flushed().1, [(8, 1)]);
+    assert_eq!(process.store.ranges().flushed_indexes().1, [(8, 1)]);
     process.commit(8, &[put(8, 3, 2, b"other")]);
     let process = process.kill();
     assert_eq!(process.entry_ids(8), [(3, 2)]);

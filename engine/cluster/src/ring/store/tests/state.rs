@@ -3,7 +3,7 @@
 use super::*;
 use crate::ring::store::{LOST_WRITES, SweepCursor};
 
-fn expiring(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
+fn expiring_entry(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
     let expiry = Expiry::Set(Deadline::At(at_ms as i64));
     command(1, index, &set_with_expiry(range, index, b"short", expiry))
 }
@@ -54,7 +54,10 @@ fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
 #[test]
 fn reads_use_the_callers_time_and_expired_keys_are_listed_for_removal() {
     let process = Process::with_ranges(&[6]);
-    process.commit(6, &[expiring(6, 1, NOW_MS + 500), put(6, 1, 2, b"long")]);
+    process.commit(
+        6,
+        &[expiring_entry(6, 1, NOW_MS + 500), put(6, 1, 2, b"long")],
+    );
     let get = Command::Get(key(6, 1));
     let read = |now_ms| process.block_on(process.store.read(&get, now_ms)).unwrap();
     assert_eq!(read(NOW_MS + 499), Reply::Bulk("short".into()));
@@ -83,7 +86,7 @@ fn reads_use_the_callers_time_and_expired_keys_are_listed_for_removal() {
 fn a_sweep_never_visits_a_deadline_twice() {
     let process = Process::with_ranges(&[6]);
     let deadline_ms = |index| NOW_MS + 5_000 + index / 1_000;
-    let entries = (1..1_200).map(|index| expiring(6, index, deadline_ms(index)));
+    let entries = (1..1_200).map(|index| expiring_entry(6, index, deadline_ms(index)));
     process.commit(6, &entries.collect::<Vec<_>>());
     let batches = |from_ms| {
         let mut cursor = SweepCursor::from_deadline(from_ms);
@@ -108,7 +111,7 @@ fn the_read_path_rejects_write_commands() {
 fn applying_meta_entries_updates_and_persists_the_meta_state() {
     let process = Process::with_ranges(&[META]);
     let add = |index, bytes: &'static [u8]| entry(1, index, Content::Command(bytes.into()));
-    let entries = [add(1, b"a"), empty(1, 2), add(3, b"b")];
+    let entries = [add(1, b"a"), no_op(1, 2), add(3, b"b")];
     let apply = |state: Option<Bytes>, entry: &Entry| {
         let Content::Command(payload) = &entry.content else {
             panic!("not a command")
@@ -128,9 +131,9 @@ fn applying_meta_entries_updates_and_persists_the_meta_state() {
     assert_eq!(process.store.dbsize(), 0);
 }
 
-fn write_lost(process: &Process, entries: &[Arc<Entry>]) {
+fn save_lost_writes(process: &Process, entries: &[Arc<Entry>]) {
     let last_common = LogId { term: 1, index: 1 };
-    let write = process.store.write_lost(6, entries, last_common);
+    let write = process.store.save_lost_writes(6, entries, last_common);
     process.block_on(write).unwrap();
 }
 
@@ -139,10 +142,10 @@ fn lost_writes_are_recorded_in_readable_form() {
     let process = Process::with_ranges(&[6]);
     let lost = |process: &Process| process.block_on(process.store.lost_writes()).unwrap();
     assert!(lost(&process).is_empty());
-    let entries = [put(6, 1, 2, b"gone"), empty(1, 3)];
-    write_lost(&process, &entries);
+    let entries = [put(6, 1, 2, b"gone"), no_op(1, 3)];
+    save_lost_writes(&process, &entries);
     let process = process.restart(CrashMode::PowerLoss);
-    write_lost(&process, &entries[1..]);
+    save_lost_writes(&process, &entries[1..]);
     let lines = lost(&process);
     assert_eq!(lines.len(), 3);
     assert!(lines[0].starts_with("range 6 index 2 term 1 time 1700000000002 behind 1@1: "));
@@ -152,12 +155,12 @@ fn lost_writes_are_recorded_in_readable_form() {
 #[test]
 fn lost_writes_are_recorded_after_a_failed_sync_of_their_file() {
     let process = Process::with_ranges(&[6]);
-    write_lost(&process, &[put(6, 1, 2, b"first")]);
+    save_lost_writes(&process, &[put(6, 1, 2, b"first")]);
     let file = Object::Archive(LOST_WRITES.into());
     let plan = Plan::new().once(When::kind(OpKind::SettleSynced).of(file), Fault::Fail);
     process.storage.set_plan(plan);
-    write_lost(&process, &[put(6, 1, 3, b"second")]);
-    write_lost(&process, &[put(6, 1, 4, b"third")]);
+    save_lost_writes(&process, &[put(6, 1, 3, b"second")]);
+    save_lost_writes(&process, &[put(6, 1, 4, b"third")]);
     let process = process.restart(CrashMode::PowerLoss);
     let lines = process.block_on(process.store.lost_writes()).unwrap();
     let has = |line: &String, word| line.contains(word);

@@ -1,15 +1,15 @@
 //! Tests of reading and scanning AOF files.
 
 use super::*;
-use crate::archive::aof::{AnnotationKind, Positions, Scan, Scanner, TornTailKind, encode};
+use crate::archive::aof::{AnnotationKind, Positions, ScanSummary, Scanner, TornTailKind, encode};
 use trilith_store::random::Random;
 
-fn scan(bytes: &[u8], until: Option<u64>) -> Scan {
+fn scan(bytes: &[u8], until: Option<u64>) -> ScanSummary {
     let scanner = Scanner::new(reader(bytes)).until(until);
     block_on(scanner.run(|_| {})).unwrap()
 }
 
-fn ending(valid_len: usize, torn_tail: Option<TornTailKind>) -> EndState {
+fn ends_at(valid_len: usize, torn_tail: Option<TornTailKind>) -> EndState {
     EndState {
         valid_len: valid_len as u64,
         torn_tail,
@@ -63,7 +63,7 @@ fn items_round_trip_in_order() {
     };
     assert_eq!(kind(&items[1]), AnnotationKind::Timestamp(1_700_000_000));
     assert_eq!(kind(&items[6]), AnnotationKind::Gap(1_700_000_001));
-    assert_eq!(end_state, ending(bytes.len(), None));
+    assert_eq!(end_state, ends_at(bytes.len(), None));
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn a_truncated_file_is_valid_up_to_its_last_complete_item() {
         let (_, end_state) = read(&bytes[..cut]).unwrap();
         let valid_len = *ends.iter().rfind(|&&end| end <= cut).unwrap();
         let torn_tail = (cut != valid_len).then_some(TornTailKind::Command);
-        assert_eq!(end_state, ending(valid_len, torn_tail), "cut at {cut}");
+        assert_eq!(end_state, ends_at(valid_len, torn_tail), "cut at {cut}");
     }
 }
 
@@ -93,7 +93,7 @@ fn an_unterminated_transaction_is_entirely_in_the_torn_tail() {
     }
     let (_, end_state) = read(&bytes[..exec_offset]).unwrap();
     assert_eq!(end_state.torn_tail, Some(TornTailKind::Transaction));
-    assert_eq!(read(&bytes).unwrap().1, ending(bytes.len(), None));
+    assert_eq!(read(&bytes).unwrap().1, ends_at(bytes.len(), None));
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn a_length_beyond_eof_is_a_torn_tail_and_is_not_allocated() {
     ] {
         let (items, end_state) = read(text.as_bytes()).unwrap();
         assert_eq!(items, []);
-        assert_eq!(end_state, ending(0, Some(TornTailKind::Command)));
+        assert_eq!(end_state, ends_at(0, Some(TornTailKind::Command)));
     }
 }
 
@@ -189,7 +189,7 @@ fn commands_of_any_size_are_read_across_windows() {
     let many_args: Vec<String> = (0..100_000).map(|number| number.to_string()).collect();
     encode::command(&mut bytes, &many_args);
     let (items, end_state) = read(&bytes).unwrap();
-    assert_eq!(end_state, ending(bytes.len(), None));
+    assert_eq!(end_state, ends_at(bytes.len(), None));
     for (item, value) in items.iter().zip(&written) {
         let Item::Command(command) = item else {
             panic!("{item:?}")
@@ -225,7 +225,7 @@ fn a_scan_reports_timestamps_gaps_positions_and_cutoff() {
     let gap = bytes.len() as u64;
     encode::gap(&mut bytes, 16);
     let full = scan(&bytes, None);
-    assert_eq!((full.commands, full.time_span), (3, Some((10, 15))));
+    assert_eq!((full.command_count, full.time_span), (3, Some((10, 15))));
     assert_eq!(full.valid_len, bytes.len() as u64);
     assert_eq!((full.gaps[0].offset, full.gaps[0].seconds), (gap, 16));
     assert_eq!(full.positions.get(3), Some(15));

@@ -10,7 +10,7 @@ use super::decode::{MISSING_TEMPLATE, Templates};
 use super::item::{FileEnd, Item};
 use super::kind::{self, Layout};
 use super::long_string::LongString;
-use super::scan::{ParseError, RawString, Scan};
+use super::scan::{ParseError, RawString, Scanner};
 use super::version::{Dialect, HeaderError, read_header};
 use super::window::{READ_BYTES, Window};
 use super::{
@@ -231,7 +231,7 @@ impl<R: storage::Reader> Reader<R> {
     #[inline]
     fn parse_next(&mut self) -> Result<(ParseOutcome, usize), ParseError> {
         let bytes = self.window.buffered();
-        let mut scan = Scan::new(bytes, self.window.remaining());
+        let mut scan = Scanner::new(bytes, self.window.remaining());
         let type_byte = scan.byte()?;
         if type_byte != 0 {
             return self.parse_non_string(type_byte);
@@ -254,7 +254,7 @@ impl<R: storage::Reader> Reader<R> {
     /// Parses any item other than a string key.
     fn parse_non_string(&mut self, type_byte: u8) -> Result<(ParseOutcome, usize), ParseError> {
         let bytes = self.window.buffered();
-        let mut scan = Scan::new(bytes, self.window.remaining());
+        let mut scan = Scanner::new(bytes, self.window.remaining());
         scan.byte()?;
         let outcome = match type_byte {
             opcode::AUX => {
@@ -319,7 +319,7 @@ impl<R: storage::Reader> Reader<R> {
     /// Parses dialect-specific opcodes, and the keys of non-string values.
     fn parse_by_dialect(&mut self, type_byte: u8) -> Result<(ParseOutcome, usize), ParseError> {
         let bytes = self.window.buffered();
-        let mut scan = Scan::new(bytes, self.window.remaining());
+        let mut scan = Scanner::new(bytes, self.window.remaining());
         scan.byte()?;
         let outcome = match (self.dialect, type_byte) {
             (Dialect::Redis, opcode::NO_EVICT) => ParseOutcome::Continue,

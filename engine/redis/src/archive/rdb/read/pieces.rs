@@ -1,7 +1,7 @@
 //! Reads the elements of a collection from a file. A program that never requests them does not link the decoders.
 
 use super::super::decode::Decoder;
-use super::super::scan::Scan;
+use super::super::scan::Scanner;
 use super::super::{ElementDeadline, Piece, PieceSize, skip, stream};
 use super::Reader;
 use trilith_store::{Result, storage};
@@ -29,22 +29,22 @@ impl<R: storage::Reader> Reader<R> {
 }
 
 impl<R: storage::Reader> Pieces<'_, R> {
-    /// Adds [stand-in entries](stream::StandIns) to a stream's pieces. Call before reading the first piece. This reads
-    /// ahead, so the file must support random access.
+    /// Adds [dummy entries](stream::DummyEntries) for a stream's deleted but pending messages. Call before reading the
+    /// first piece. This reads ahead, so the file must support random access.
     ///
     /// # Errors
     /// The same as [`Reader::next`].
-    pub async fn add_stand_ins(&mut self) -> Result<()> {
+    pub async fn add_dummy_entries(&mut self) -> Result<()> {
         let Some(Decoder::Stream(decoder)) = &mut self.decoder else {
             return Ok(());
         };
-        let (mut window, mut lookahead) = (self.file.window.fork(), decoder.restarted());
+        let (mut window, mut lookahead) = (self.file.window.fork(), decoder.for_new_pass());
         let mut ids = Vec::new();
         while !lookahead.is_done() {
             let piece = skip::parse_with_refill(&mut window, |scan| lookahead.step(scan)).await?;
             ids.extend(piece.iter().flat_map(stream::Piece::pending_ids));
         }
-        decoder.add_stand_ins(ids);
+        decoder.add_dummy_entries(ids);
         Ok(())
     }
 
@@ -58,7 +58,7 @@ impl<R: storage::Reader> Pieces<'_, R> {
         };
         let file = &mut *self.file;
         while !decoder.is_done() {
-            let step = |scan: &mut Scan<'_>| decoder.step(scan, &file.templates);
+            let step = |scan: &mut Scanner<'_>| decoder.step(scan, &file.templates);
             let piece = skip::parse_with_refill(&mut file.window, step).await;
             let piece = piece.inspect_err(|error| file.first_error = Some(error.clone()))?;
             if piece.is_some() {

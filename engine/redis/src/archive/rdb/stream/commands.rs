@@ -129,7 +129,7 @@ pub(crate) fn set_position(key: &Bytes, group: &Bytes, position: Position) -> Ar
 /// Returns one XCLAIM for each run of deliveries with the same time and count.
 ///
 /// No Redis command can make a deleted entry pending. Trilith does so if FORCE is given twice. Redis treats that as a
-/// single FORCE and drops the entry, unless a [stand-in entry](super::StandIns) exists.
+/// single FORCE and drops the entry, unless a [dummy entry](super::DummyEntries) with that ID exists.
 pub(crate) fn claims(
     key: &Bytes,
     group: &Bytes,

@@ -1,4 +1,4 @@
-//! Decodes a stream's RDB value unit by unit, and rejects inconsistent ones.
+//! Decodes a stream's RDB value incrementally, and rejects inconsistent values.
 //!
 //! | version | type | adds |
 //! |---|---|---|
@@ -14,14 +14,14 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::super::piece::{PIECE_BYTES, PieceSize};
-use super::super::scan::{ParseError, Scan};
+use super::super::scan::{ParseError, Scanner};
 use super::entries::Block;
 use super::pending::UnownedEntries;
-use super::{Activity, Counters, Delivery, Entry, Id, Piece, Position, StandIns};
+use super::{ConsumerTimes, Counters, Delivery, DummyEntries, Entry, Id, Piece, Position};
 
 const MAX_PENDING_PER_PIECE: u64 = 1000;
 
-/// The decoder's state: the kind of unit to read next, and how many of that kind remain.
+/// The decoder's state: the kind of item to read next, and how many of that kind remain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
     #[default]
@@ -47,7 +47,7 @@ type Transition = Result<(State, Option<Piece>), ParseError>;
 pub(crate) struct Decoder {
     version: u8,
     size: PieceSize,
-    stand_ins: Option<StandIns>,
+    dummies: Option<DummyEntries>,
     state: State,
     /// The current listpack.
     block: Option<Block>,
@@ -66,7 +66,7 @@ pub(crate) struct Decoder {
     pending: UnownedEntries,
     consumers_left: u64,
     consumer: Bytes,
-    activity: Activity,
+    activity: ConsumerTimes,
 }
 
 impl Decoder {
@@ -79,32 +79,32 @@ impl Decoder {
     }
 
     /// Returns a new decoder for another pass over the same stream.
-    pub(in super::super) fn restarted(&self) -> Self {
+    pub(in super::super) fn for_new_pass(&self) -> Self {
         Self::new(self.version, self.size)
     }
 
-    /// Adds a stand-in entry for each `pending` ID whose entry has been deleted.
-    pub(in super::super) fn add_stand_ins(&mut self, pending: Vec<Id>) {
-        self.stand_ins = (!pending.is_empty()).then(|| StandIns::new(pending));
+    /// Adds a dummy entry for each `pending` ID whose entry has been deleted.
+    pub(in super::super) fn add_dummy_entries(&mut self, pending: Vec<Id>) {
+        self.dummies = (!pending.is_empty()).then(|| DummyEntries::new(pending));
     }
 
     pub(in super::super) fn is_done(&self) -> bool {
-        self.state == State::Done && self.stand_ins.is_none()
+        self.state == State::Done && self.dummies.is_none()
     }
 
-    /// Reads one unit. After [`ParseError::Incomplete`], call again with the uncommitted bytes and more input.
+    /// Decodes the next item. After [`ParseError::Incomplete`], call again with the uncommitted bytes and more input.
     pub(in super::super) fn step(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
     ) -> Result<Option<Piece>, ParseError> {
-        if let Some(piece) = self.stand_ins.as_mut().and_then(StandIns::pop) {
+        if let Some(piece) = self.dummies.as_mut().and_then(DummyEntries::pop) {
             return Ok(Some(piece));
         }
         if self.state == State::Done {
-            self.stand_ins = None;
+            self.dummies = None;
         }
-        let piece = self.read_unit(scan)?;
-        let Some(stand_ins) = &mut self.stand_ins else {
+        let piece = self.read_item(scan)?;
+        let Some(stand_ins) = &mut self.dummies else {
             return Ok(piece);
         };
         if let Some(piece) = piece {
@@ -116,7 +116,7 @@ impl Decoder {
         Ok(None)
     }
 
-    fn read_unit(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, ParseError> {
+    fn read_item(&mut self, scan: &mut Scanner<'_>) -> Result<Option<Piece>, ParseError> {
         let (next, piece) = match self.state {
             State::Start => (State::Listpacks(scan.number()?), None),
             State::Listpacks(0) => self.read_counters(scan)?,
@@ -152,12 +152,12 @@ impl Decoder {
     }
 
     /// Reads entries until the piece is full or the listpack ends.
-    fn read_entries(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, ParseError> {
+    fn read_entries(&mut self, scan: &mut Scanner<'_>) -> Result<Option<Piece>, ParseError> {
         if self.block.is_none() {
             self.block = Some(Block::open(scan)?);
         }
         while let Some(block) = &mut self.block
-            && (self.entry_bytes < PIECE_BYTES || self.size == PieceSize::WholePacks)
+            && (self.entry_bytes < PIECE_BYTES || self.size == PieceSize::KeepPacked)
         {
             match block.next(scan)? {
                 Some(entry) => self.add_entry(entry)?,
@@ -185,7 +185,7 @@ impl Decoder {
         Ok(())
     }
 
-    fn read_counters(&mut self, scan: &mut Scan<'_>) -> Transition {
+    fn read_counters(&mut self, scan: &mut Scanner<'_>) -> Transition {
         let (len, last_id) = (scan.number()?, read_id(scan)?);
         let (_first_id, max_deleted_id, added) = match self.version {
             1 => (Id::MIN, Id::MIN, len),
@@ -206,7 +206,7 @@ impl Decoder {
         Ok((State::Group, Some(Piece::Counters { counters, is_empty })))
     }
 
-    fn read_group(&mut self, scan: &mut Scan<'_>) -> Transition {
+    fn read_group(&mut self, scan: &mut Scanner<'_>) -> Transition {
         if !self.pending.is_empty() {
             return Err(ParseError::Corrupt("a pending entry has no consumer"));
         }
@@ -219,7 +219,9 @@ impl Decoder {
         }
         let (name, last_id) = (scan.string()?, read_id(scan)?);
         let entries_read = match self.version {
-            1 => self.counters.added_up_to(last_id, self.first_id, self.len),
+            1 => self
+                .counters
+                .entries_added_through(last_id, self.first_id, self.len),
             _ => i64::try_from(scan.number()?).ok(),
         };
         let next = State::Pending(scan.number()?);
@@ -236,7 +238,7 @@ impl Decoder {
         Ok((next, Some(Piece::Group { name, position })))
     }
 
-    fn read_pending(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<State, ParseError> {
+    fn read_pending(&mut self, scan: &mut Scanner<'_>, left: u64) -> Result<State, ParseError> {
         if left == 0 {
             self.consumers_left = scan.number()?;
             return Ok(State::Consumer);
@@ -249,10 +251,10 @@ impl Decoder {
         }
     }
 
-    fn read_consumer(&mut self, scan: &mut Scan<'_>) -> Result<State, ParseError> {
+    fn read_consumer(&mut self, scan: &mut Scanner<'_>) -> Result<State, ParseError> {
         if self.consumers_left == 0 {
             let unowned = if self.version >= 5 { scan.number()? } else { 0 };
-            (self.consumer, self.activity) = (Bytes::new(), Activity::default());
+            (self.consumer, self.activity) = (Bytes::new(), ConsumerTimes::default());
             return Ok(State::Unowned(unowned));
         }
         let (name, seen_ms) = (scan.string()?, read_time(scan)?);
@@ -262,16 +264,20 @@ impl Decoder {
         };
         let owned = scan.number()?;
         self.consumers_left -= 1;
-        (self.consumer, self.activity) = (name, Activity { seen_ms, active_ms });
+        (self.consumer, self.activity) = (name, ConsumerTimes { seen_ms, active_ms });
         Ok(State::Owned(owned))
     }
 
     /// Reads up to one piece of the current consumer's pending IDs. Returns the number that remain, and the piece.
-    fn read_owned(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<(u64, Piece), ParseError> {
+    fn read_owned(
+        &mut self,
+        scan: &mut Scanner<'_>,
+        left: u64,
+    ) -> Result<(u64, Piece), ParseError> {
         // Each pending entry is stored with the name of its owner.
         let max_by_size = match self.size {
             PieceSize::Bounded => PIECE_BYTES.div_ceil(self.consumer.len().max(1)) as u64,
-            PieceSize::WholePacks => u64::MAX,
+            PieceSize::KeepPacked => u64::MAX,
         };
         let count = left.min(max_by_size).min(MAX_PENDING_PER_PIECE);
         let ids = (0..count).map(|_| scan.array().map(Id::from_bytes));
@@ -288,7 +294,7 @@ impl Decoder {
     }
 }
 
-fn skip_producer(scan: &mut Scan<'_>, left: u64) -> Result<State, ParseError> {
+fn skip_producer(scan: &mut Scanner<'_>, left: u64) -> Result<State, ParseError> {
     if left == 0 {
         let (_messages, _duplicates) = (scan.number()?, scan.number()?);
         return Ok(State::Done);
@@ -300,11 +306,11 @@ fn skip_producer(scan: &mut Scan<'_>, left: u64) -> Result<State, ParseError> {
     })
 }
 
-fn read_id(scan: &mut Scan<'_>) -> Result<Id, ParseError> {
+fn read_id(scan: &mut Scanner<'_>) -> Result<Id, ParseError> {
     Ok(Id::new(scan.number()?, scan.number()?))
 }
 
-fn read_time(scan: &mut Scan<'_>) -> Result<u64, ParseError> {
+fn read_time(scan: &mut Scanner<'_>) -> Result<u64, ParseError> {
     Ok(i64::from_le_bytes(scan.array()?).max(0) as u64)
 }
 

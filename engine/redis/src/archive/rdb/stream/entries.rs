@@ -11,7 +11,7 @@ use trilith_store::record::MAX_VALUE_BYTES;
 
 use super::super::listpack::{self, BackLength, Builder, Element};
 use super::super::packed::{PackedReader, Packing};
-use super::super::scan::{ParseError, Scan};
+use super::super::scan::{ParseError, Scanner};
 use super::{Entry, Id};
 
 const DELETED: i64 = 1;
@@ -97,7 +97,7 @@ struct Header {
 
 impl Block {
     /// Reads the base ID, and opens the listpack that follows it.
-    pub(super) fn open(scan: &mut Scan<'_>) -> Result<Self, ParseError> {
+    pub(super) fn open(scan: &mut Scanner<'_>) -> Result<Self, ParseError> {
         let base = <[u8; 16]>::try_from(&scan.string()?[..]);
         let base =
             base.map_err(|_| ParseError::Corrupt("stream listpack key is not a valid ID"))?;
@@ -112,7 +112,7 @@ impl Block {
 
     /// Returns the next entry that is not marked as deleted, or `None` after the last. Can be retried after
     /// [`ParseError::Incomplete`].
-    pub(super) fn next(&mut self, scan: &mut Scan<'_>) -> Result<Option<Entry>, ParseError> {
+    pub(super) fn next(&mut self, scan: &mut Scanner<'_>) -> Result<Option<Entry>, ParseError> {
         loop {
             let Some(header) = &self.header else {
                 self.header = Some(self.read_header(scan)?);
@@ -127,7 +127,7 @@ impl Block {
         }
     }
 
-    fn read_header(&mut self, scan: &mut Scan<'_>) -> Result<Header, ParseError> {
+    fn read_header(&mut self, scan: &mut Scanner<'_>) -> Result<Header, ParseError> {
         self.buffer_elements(scan, PREFIX_ELEMENTS)?;
         Ok(Header {
             live_left: self.count(0)?,
@@ -139,7 +139,7 @@ impl Block {
     /// Reads an entry, and returns it unless it is marked as deleted.
     fn read_entry(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
         shared_count: usize,
     ) -> Result<Option<Entry>, ParseError> {
         self.buffer_elements(scan, PREFIX_ELEMENTS + 1)?;
@@ -165,7 +165,7 @@ impl Block {
     }
 
     /// Reads elements until `len` are buffered.
-    fn buffer_elements(&mut self, scan: &mut Scan<'_>, len: usize) -> Result<(), ParseError> {
+    fn buffer_elements(&mut self, scan: &mut Scanner<'_>, len: usize) -> Result<(), ParseError> {
         while self.elements.len() < len {
             let mut element = self.packed.next(scan)?.ok_or(MALFORMED)?;
             self.element_bytes += size_of::<Element>();
@@ -185,7 +185,7 @@ impl Block {
     /// integer.
     fn take_strings(
         &mut self,
-        scan: &mut Scan<'_>,
+        scan: &mut Scanner<'_>,
         first: usize,
         len: usize,
     ) -> Result<Vec<Bytes>, ParseError> {

@@ -5,12 +5,12 @@
 
 pub(crate) mod commands;
 mod decode;
+mod dummy_entries;
 pub(crate) mod encode;
 mod entries;
 mod id;
 mod logged;
 mod pending;
-mod stand_ins;
 #[cfg(test)]
 mod tests;
 
@@ -19,10 +19,10 @@ use bytes::Bytes;
 pub use super::listpack::BackLength;
 pub use commands::restored_ids;
 pub(super) use decode::Decoder;
+pub use dummy_entries::DummyEntries;
 pub(crate) use entries::{MAX_BLOCK_BYTES, MAX_BLOCK_ENTRIES, block_len};
 pub use id::Id;
 pub use logged::rewrite_logged;
-pub use stand_ins::StandIns;
 
 /// An entry of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,14 +66,14 @@ pub struct Delivery {
 
 /// A consumer's last seen and last active times, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Activity {
+pub struct ConsumerTimes {
     /// The time of the last attempt to read or claim.
     pub seen_ms: u64,
     /// The last time that an entry became pending for the consumer.
     pub active_ms: Option<u64>,
 }
 
-impl Activity {
+impl ConsumerTimes {
     /// Returns the times after an attempt to read or claim at `now_ms`. `is_active` is whether it made any entry pending.
     pub fn at(now_ms: u64, is_active: bool) -> Self {
         Self {
@@ -109,18 +109,18 @@ pub enum Piece {
         /// The consumer's name.
         name: Bytes,
         /// The consumer's last seen and last active times.
-        activity: Activity,
+        activity: ConsumerTimes,
         /// A part of the consumer's pending entries.
         pending: Vec<Delivery>,
     },
-    /// Deletes the [stand-in entries](StandIns) that follow the first real entry.
+    /// Deletes the [dummy entries](DummyEntries) that follow the first real entry.
     Delete {
         /// The IDs to delete.
         ids: Vec<Id>,
         /// The counters to set after the deletion.
         counters: Counters,
     },
-    /// Trims the [stand-in entries](StandIns) that precede the first real entry.
+    /// Trims the [dummy entries](DummyEntries) that precede the first real entry.
     Trim {
         /// The number of entries to keep.
         len: u64,
@@ -132,7 +132,7 @@ pub enum Piece {
 impl Counters {
     /// Returns the number of entries ever added up to `id`, in a stream of `len` entries that starts at `first_id`. It can
     /// be derived only at either end of the stream, and at the start only if no later entry was deleted.
-    pub(crate) fn added_up_to(&self, id: Id, first_id: Id, len: u64) -> Option<i64> {
+    pub(crate) fn entries_added_through(&self, id: Id, first_id: Id, len: u64) -> Option<i64> {
         if self.entries_added == 0 || id == self.last_id || (len == 0 && id < self.last_id) {
             return Some(self.entries_added);
         }

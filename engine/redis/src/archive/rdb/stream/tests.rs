@@ -1,7 +1,7 @@
 //! Tests the stream decoder with a value from Redis 7.0, the other encoding versions, and corrupt input.
 
 use super::super::piece::PieceSize;
-use super::super::scan::{ParseError, Scan};
+use super::super::scan::{ParseError, Scanner};
 use super::*;
 
 /// The DUMP value from redis-server 7.0 for the stream that [`COMMANDS`] rebuild. Its listpack contains the deleted entry
@@ -29,7 +29,7 @@ fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, ParseError> {
     let mut decoder = Decoder::new(version, PieceSize::Bounded);
     let (mut start, mut end, mut pieces) = (0, 0, Vec::new());
     while !decoder.is_done() {
-        let mut scan = Scan::new(&value[start..end], (value.len() - start) as u64);
+        let mut scan = Scanner::new(&value[start..end], (value.len() - start) as u64);
         match decoder.step(&mut scan) {
             Err(ParseError::Incomplete(_)) if end < value.len() => end += 1,
             piece => {
@@ -118,7 +118,7 @@ fn entries_with_distant_ids_round_trip_through_a_listpack() {
     ];
     let mut encoded = Vec::new();
     encode::listpack(&mut encoded, &all, BackLength::Padded);
-    let mut scan = Scan::new(&encoded, encoded.len() as u64);
+    let mut scan = Scanner::new(&encoded, encoded.len() as u64);
     let mut block = entries::Block::open(&mut scan).unwrap();
     let entries = std::iter::from_fn(|| block.next(&mut scan).unwrap());
     assert_eq!(Vec::from_iter(entries), all);

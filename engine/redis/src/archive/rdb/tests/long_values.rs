@@ -76,7 +76,7 @@ fn pieces(type_byte: u8, value: &[u8]) -> std::vec::IntoIter<Piece> {
         file.next().await.unwrap();
         let mut pieces = file.pieces();
         while let Some(piece) = pieces.next().await.unwrap() {
-            assert!(Page::Elements(piece.clone()).cost() < 2 * PIECE_BYTES as u64);
+            assert!(Page::Elements(piece.clone()).memory_cost() < 2 * PIECE_BYTES as u64);
             all.push(piece);
         }
         assert_eq!(file.next().await.unwrap(), None);

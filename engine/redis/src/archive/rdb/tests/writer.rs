@@ -90,7 +90,7 @@ fn long_files_are_synced_as_they_grow() {
 }
 
 #[test]
-fn an_abandoned_file_leaves_no_draft() {
+fn an_abandoned_write_leaves_no_temporary_file() {
     let storage = FaultyStorage::new();
     block_on(async {
         write(&storage, 1, 2).await?;

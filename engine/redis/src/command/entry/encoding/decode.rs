@@ -78,10 +78,10 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
             let key = arg(input)?;
             let flags = input.u8().filter(|&flags| flags <= 15)?;
             let condition = ExpireCondition {
-                absent: flags & 1 != 0,
-                present: flags & 2 != 0,
-                later: flags & 4 != 0,
-                earlier: flags & 8 != 0,
+                if_no_ttl: flags & 1 != 0,
+                if_has_ttl: flags & 2 != 0,
+                if_later: flags & 4 != 0,
+                if_earlier: flags & 8 != 0,
             };
             Command::Expire(Expire {
                 key,

@@ -57,7 +57,7 @@ pub(super) fn check(payload: &Bytes) -> Result<(Type, PayloadSize), DumpError> {
 pub(super) fn measure(mut pieces: DumpedPieces) -> Result<u64, DumpError> {
     let mut bytes = 0;
     while let Some(piece) = pieces.next_piece()? {
-        bytes += Page::Elements(piece).cost();
+        bytes += Page::Elements(piece).memory_cost();
     }
     // Only a stream may be empty, and it has a piece for its counters.
     (bytes > 0).then_some(bytes).ok_or(DumpError::BadFormat)

@@ -12,7 +12,7 @@ use crate::archive::rdb::{
     DumpError, DumpedPieces, DumpedString, DumpedValue, PieceSize, read_checked_dump,
 };
 use crate::collection::{AppendPage, Chunks, Hash, List, Page, Set, SortedSet, Stream};
-use crate::command::state::{Computed, Stop};
+use crate::command::state::{LargeResult, Stop};
 use crate::command::{Expiry, Reply, SEMANTICS_0_3, State, Type, Value};
 
 /// An element may use the memory limit divided by this, because storing it makes several copies.
@@ -35,14 +35,14 @@ pub(crate) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply,
         state.put_expired(&restore.key)?;
         return Ok(Reply::OK);
     };
-    if !restore.is_large(state.bounds().limits) || !build(restore, deadline_ms, state)? {
+    if !restore.is_large(state.params().limits) || !build(restore, deadline_ms, state)? {
         write(restore, deadline_ms, state)?;
     }
     Ok(Reply::OK)
 }
 
 fn has_semantics_0_3(state: &State<'_>) -> bool {
-    state.bounds().semantics >= SEMANTICS_0_3
+    state.params().semantics >= SEMANTICS_0_3
 }
 
 fn open(restore: &Restore, size: PieceSize) -> Result<DumpedValue, Reply> {
@@ -83,7 +83,7 @@ fn build(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<b
         // The payload was already validated, so an error means corruption.
         page.map_err(|error| Error::corrupt("restoring a value", error.to_string()).into())
     };
-    let computed = Computed {
+    let computed = LargeResult {
         kind: restore.kind,
         parameters: &restore.payload,
         pages,
@@ -95,7 +95,7 @@ fn build(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<b
 
 /// Writes the whole value without an incremental build.
 fn write(restore: &Restore, deadline_ms: u64, state: &mut State<'_>) -> Result<(), Stop> {
-    let (key, mut size) = (&restore.key, PieceSize::WholePacks);
+    let (key, mut size) = (&restore.key, PieceSize::KeepPacked);
     if has_semantics_0_3(state) {
         size = PieceSize::Bounded;
         state.reserve(restore.value_len())?;
@@ -133,7 +133,7 @@ fn write_collection<C: AppendPage>(
 ) -> Result<(), Stop> {
     if has_semantics_0_3(state) {
         // The AOF's commands are generated from these pieces.
-        pieces.add_stand_ins().map_err(restore_error)?;
+        pieces.add_dummy_entries().map_err(restore_error)?;
     }
     let mut collection = state.create::<C>(key);
     collection.expire_at(deadline_ms);

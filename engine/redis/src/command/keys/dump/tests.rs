@@ -173,7 +173,7 @@ fn a_string_from_a_newer_server_is_logged_with_the_oldest_payload_version() {
 }
 
 #[test]
-fn the_aof_has_placeholders_for_deleted_pending_messages() {
+fn the_aof_has_dummy_entries_for_deleted_pending_messages() {
     let mut store = Store::at(1);
     store.run("XADD s 1 f 1; XADD s 2 f 2; XADD s 3 f 3; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >");
     store.run("XTRIM s MAXLEN 2; XDEL s 3");

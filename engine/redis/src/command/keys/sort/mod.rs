@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
-use trilith_store::sorted::sort_first;
+use trilith_store::sorted::partial_sort;
 
 use crate::collection::{Collection, End, List, Set, SortedSet, Type};
 use crate::command::incremental::build::{ListOrder, SortBy};
@@ -96,8 +96,8 @@ pub(crate) fn sort(
     Ok(count(values.len() as u64))
 }
 
-/// Returns the order if the result should be built incrementally. Patterns prevent that, because the keys that they refer
-/// to cannot be held.
+/// Returns the sort order if the result should be built incrementally. A SORT with BY or GET patterns never is, because a
+/// build cannot delay writes to the keys that the patterns refer to.
 fn incremental_order(
     key: &Bytes,
     kind: Type,
@@ -192,7 +192,7 @@ fn sorted(
     if options.is_alpha {
         return Ok(options.select(&elements, &|a, b| weights[a].cmp(&weights[b])));
     }
-    let parse = match state.scope.bounds.semantics {
+    let parse = match state.scope.params.semantics {
         METERED_SINCE.. => double::parse,
         _ => double::parse_sort_key,
     };
@@ -236,7 +236,7 @@ impl Options<'_> {
         let window = self.window(elements.len() as u64);
         let (start, end) = (window.start as usize, window.end as usize);
         let mut order: Vec<usize> = (0..elements.len()).collect();
-        sort_first(&mut order, end, compare);
+        partial_sort(&mut order, end, compare);
         let selected = order[start..end].iter();
         selected.map(|&at| elements[at].clone()).collect()
     }

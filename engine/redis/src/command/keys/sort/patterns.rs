@@ -69,7 +69,7 @@ pub(super) fn look_up(
 ) -> Result<Vec<Option<Bytes>>, Stop> {
     for pattern in patterns {
         state.reserve(elements.len().saturating_mul(VALUE_OVERHEAD_BYTES))?;
-        // The keys stay in memory if they miss the cache.
+        // Charge for the generated key names, which stay in memory if their lookups miss the cache.
         if let Pattern::Key { prefix, suffix, .. } = pattern {
             let lengths = elements.iter().map(Bytes::len);
             let key_len = |len| prefix.len() + len + suffix.len();
@@ -84,7 +84,7 @@ pub(super) fn look_up(
                 Err(Stop::Reply(reply)) if reply == Reply::WRONG_TYPE => values.push(None),
                 // Continuing lets the host load all missed keys at once, instead of restarting the command for each.
                 Err(Stop::Abort(Abort::CacheMiss(miss))) => missed_keys.extend(miss.keys),
-                // Keys were skipped, so only a run with their records loaded can decide whether the quota is exceeded.
+                // Lookups were skipped on cache misses, so only a retry with their records loaded can decide on the quota.
                 Err(Stop::Abort(Abort::OverQuota)) if !missed_keys.is_empty() => break 'all,
                 Err(stop) => return Err(stop),
             }

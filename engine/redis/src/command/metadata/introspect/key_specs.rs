@@ -32,7 +32,7 @@ pub(super) fn all(
     match movable {
         None => {}
         Some(movable @ (MovableKeys::Counted(position) | MovableKeys::CountedPairs(position))) => {
-            specs.push(key_spec(others, index(position), counted(movable.step())))
+            specs.push(key_spec(others, index(position), keynum(movable.step())))
         }
         Some(MovableKeys::Streams(start)) => {
             specs.push(key_spec(others, keyword("STREAMS", start), range(-1, 1, 2)))
@@ -80,7 +80,7 @@ fn range(last: isize, step: usize, limit: usize) -> Reply {
     method("range", parameters)
 }
 
-fn counted(step: usize) -> Reply {
+fn keynum(step: usize) -> Reply {
     let parameters = [
         ("keynumidx", count(0)),
         ("firstkey", count(1)),

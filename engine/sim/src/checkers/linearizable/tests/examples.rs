@@ -195,7 +195,7 @@ fn exec_commits_only_if_watched_values_are_unchanged() {
     let exec = |from, to, seen: Option<u64>, reply| {
         let op = Op::Exec {
             watched: vec![(0, seen.map(Value::Register))],
-            watched_by: 0,
+            watch_op: 0,
             ops: vec![Op::Set(1, 9)],
         };
         ok(from, to, op, reply)
@@ -261,7 +261,7 @@ fn a_violation_names_the_operations_and_their_times() {
     let violation = cross_check(&history(rows)).unwrap();
     assert_eq!(violation.keys, [3]);
     assert_eq!(violation.linearized, 1);
-    assert_eq!(violation.last, [0]);
+    assert_eq!(violation.prefix_tail, [0]);
     let text = violation.to_string();
     for part in [
         "slot 7",

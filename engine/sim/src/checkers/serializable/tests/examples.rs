@@ -27,7 +27,7 @@ fn history(lines: &[&str]) -> Vec<Transaction> {
                 _ => Status::Unknown,
             },
             accesses: tokens[2..].iter().copied().map(access).collect(),
-            after: None,
+            predecessor: None,
         }
     };
     lines.iter().map(transaction).collect()
@@ -128,11 +128,11 @@ fn reads_of_an_unknown_transaction_count_only_if_it_committed() {
 fn a_pipeline_must_keep_its_order() {
     let mut reordered = history(&["0-9 ok a+1", "0-9 ok a+2", "10-11 ok a=2,1"]);
     assert_eq!(kinds(&reordered), []);
-    reordered[1].after = Some(0);
+    reordered[1].predecessor = Some(0);
     assert_eq!(kinds(&reordered), [ReorderedPipeline]);
     let mut reads = history(&["0-9 ok a=1", "0-9 ok a=", "0-9 ok a+1"]);
     assert_eq!(kinds(&reads), []);
-    reads[1].after = Some(0);
+    reads[1].predecessor = Some(0);
     assert_eq!(kinds(&reads), [ReorderedReads]);
 }
 
@@ -160,7 +160,7 @@ fn one_stale_read_in_a_long_history_has_a_short_counterexample() {
             end_us: start_us + 5,
             status: Status::Committed,
             accesses,
-            after: None,
+            predecessor: None,
         });
     };
     for key in 0..50_000 {

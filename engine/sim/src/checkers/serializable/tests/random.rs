@@ -29,7 +29,8 @@ fn has_serial_order(history: &[Transaction], remaining: &[TransactionId], state:
         let transaction = &history[next];
         let must_precede = |id: &TransactionId| {
             is_acknowledged(id)
-                && (history[*id].end_us < transaction.start_us || transaction.after == Some(*id))
+                && (history[*id].end_us < transaction.start_us
+                    || transaction.predecessor == Some(*id))
         };
         let others = Vec::from_iter(remaining.iter().copied().filter(|&id| id != next));
         transaction.status != Status::Aborted
@@ -40,10 +41,10 @@ fn has_serial_order(history: &[Transaction], remaining: &[TransactionId], state:
     !remaining.iter().any(is_acknowledged) || remaining.iter().any(can_be_next)
 }
 
-/// A model store that injects a bug into one in `fault_odds` of its decisions.
+/// A model store that makes a wrong decision with a probability of one in `bug_one_in`.
 struct BuggyStore {
     random: Random,
-    fault_odds: u64,
+    bug_one_in: u64,
     /// The initial state, and the state after each transaction.
     states: Vec<State>,
     last_element: Element,
@@ -51,7 +52,7 @@ struct BuggyStore {
 
 impl BuggyStore {
     fn misbehaves(&mut self) -> bool {
-        self.random.below(self.fault_odds) == 0
+        self.random.below(self.bug_one_in) == 0
     }
 
     /// Returns `correct`, or a random number below `bound` if the store misbehaves.
@@ -105,15 +106,15 @@ impl BuggyStore {
             end_us: at_us + self.random.below(5),
             status,
             accesses,
-            after: (earlier.get(previous).is_some_and(is_acknowledged)).then_some(previous),
+            predecessor: (earlier.get(previous).is_some_and(is_acknowledged)).then_some(previous),
         }
     }
 }
 
-fn random_history(seed: u64, fault_odds: u64) -> Vec<Transaction> {
+fn random_history(seed: u64, bug_one_in: u64) -> Vec<Transaction> {
     let mut store = BuggyStore {
         random: Random::new(seed),
-        fault_odds,
+        bug_one_in,
         states: vec![State::default()],
         last_element: 0,
     };

@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let (hash, key) = (hash_key(&sample.key), &sample.key[..]);
         match self.probe_visible(hash, key, MAX_SEQ, &mut ()) {
             _ if sample.kind == Kind::Delete => return Ok(Liveness::Tombstone),
-            VisibleProbe::Hidden
+            VisibleProbe::RangeDeleted
             | VisibleProbe::Hit {
                 kind: Kind::Delete, ..
             } => return Ok(Liveness::Deleted),

@@ -44,7 +44,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let mut tables = view.tables.directory.candidates(hash, key);
         let is_absent = tables.next().is_none()
             && self.memory.probe(hash, key, MAX_SEQ, &mut ()) == Probe::Missing
-            // Otherwise the key may have been flushed and evicted between the two checks.
+            // If the view has changed, the key may have been flushed and evicted between the two checks.
             && self.view.borrow().generation == view.generation;
         if is_absent {
             self.context.counters.cold_reads.increment();

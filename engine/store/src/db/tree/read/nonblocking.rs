@@ -12,10 +12,10 @@ use crate::record::{Kind, hash_key};
 use crate::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// See [`Db::get_now`](crate::Db::get_now). `is_alive` checks the key's metadata, or returns `None` to defer to a
+    /// See [`Db::try_get`](crate::Db::try_get). `is_alive` checks the key's metadata, or returns `None` to defer to a
     /// caller that can wait.
     #[inline]
-    pub(crate) fn get_now(
+    pub(crate) fn try_get(
         &self,
         key: &[u8],
         out: &mut Vec<u8>,
@@ -26,13 +26,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         if self.miss_streaks.predicts_miss() && self.rules_out(hash, key) {
             return Ok(Some(false));
         }
-        let visible = self.visible.load(Acquire);
+        let visible = self.visible_seq.load(Acquire);
         let found = match self.lookup_memory(hash, key, visible, out)? {
             MemoryLookup::Inline(meta) => is_alive(meta),
             MemoryLookup::Absent => Some(false),
             MemoryLookup::Separated(..) | MemoryLookup::TooNew => None,
             MemoryLookup::Miss => {
-                self.get_cold_now(Search::latest(self, hash, key, visible), out, is_alive)?
+                self.try_get_cold(Search::latest(self, hash, key, visible), out, is_alive)?
             }
         };
         self.miss_streaks.record(found == Some(false));
@@ -42,15 +42,15 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok(found)
     }
 
-    /// The slow path of [`Self::get_now`], for a key that missed the hash table.
+    /// The slow path of [`Self::try_get`], for a key that missed the hash table.
     #[inline]
-    fn get_cold_now(
+    fn try_get_cold(
         &self,
         search: Search<'_>,
         out: &mut Vec<u8>,
         is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
-        let Some(found) = self.find_in_lsm_now(search, false) else {
+        let Some(found) = self.try_find_in_lsm(search, false) else {
             return Ok(None);
         };
         let Some(found) = found? else {
@@ -67,14 +67,14 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Non-blocking [`Tree::find_in_lsm`]. Returns `None` if a block is not cached.
     #[inline]
-    fn find_in_lsm_now(
+    fn try_find_in_lsm(
         &self,
         mut search: Search<'_>,
         search_memtables: bool,
     ) -> Option<Result<Option<KeyVersion>>> {
         let view = self.view.borrow();
         let found = search.search_memtables(&view, search_memtables, &mut ());
-        let found = (found.transpose()).or_else(|| search.search_tables_now(self, &view));
+        let found = (found.transpose()).or_else(|| search.try_search_tables(self, &view));
         if found.is_some() {
             self.context.counters.cold_reads.increment();
         }
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Non-blocking [`Tree::find`]. Returns `None` if a block is not cached.
     #[inline]
-    pub(crate) fn find_now(
+    pub(crate) fn try_find(
         &self,
         hash: u64,
         key: &[u8],
@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             lookup => return Ok(Some(lookup.into_version(value))),
         };
         let search = Search::begin(self, hash, key, seq_max);
-        self.find_in_lsm_now(search, search_memtables).transpose()
+        self.try_find_in_lsm(search, search_memtables).transpose()
     }
 
     /// Returns the value of `key` if it is in the hash table. This fast path avoids the copies of a [`KeyVersion`].
@@ -117,9 +117,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
     }
 
-    /// Like [`Tree::find_now`], but returns only the metadata.
+    /// Like [`Tree::try_find`], but returns only the metadata.
     #[inline]
-    pub(crate) fn meta_now(
+    pub(crate) fn try_meta(
         &self,
         hash: u64,
         key: &[u8],
@@ -130,11 +130,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 let meta = |value_type| Meta::new(value_type, deadline_ms);
                 return Ok(Some(kind.value_type().map(meta)));
             }
-            VisibleProbe::Hidden => return Ok(Some(None)),
+            VisibleProbe::RangeDeleted => return Ok(Some(None)),
             VisibleProbe::Newer => true,
             VisibleProbe::Missing => false,
         };
-        let found = self.find_in_lsm_now(Search::begin(self, hash, key, seq_max), search_memtables);
+        let found = self.try_find_in_lsm(Search::begin(self, hash, key, seq_max), search_memtables);
         let found = found.transpose()?;
         Ok(found.map(|found| found.map(|version| version.meta)))
     }
@@ -147,20 +147,20 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// Returns the value of `found`, unless fetching it would block.
     #[inline]
-    pub(crate) fn value_now(&self, found: KeyVersion) -> Option<Bytes> {
+    pub(crate) fn try_value(&self, found: KeyVersion) -> Option<Bytes> {
         match found.location {
             ValueLocation::Inline(value) => Some(value),
-            ValueLocation::Separated(reference) => self.separated_now(&reference),
+            ValueLocation::Separated(reference) => self.try_fetch(&reference),
         }
     }
 
     #[inline(never)]
-    fn separated_now(&self, reference: &ValueRef) -> Option<Bytes> {
+    fn try_fetch(&self, reference: &ValueRef) -> Option<Bytes> {
         let view = self.view.borrow();
         if reference.file == IN_MEMTABLE {
             return large_in_memtable(&view, reference);
         }
         // An error is ignored here: the blocking fetch reports it.
-        view.values.get(&reference.file)?.get_now(reference)?.ok()
+        view.values.get(&reference.file)?.try_get(reference)?.ok()
     }
 }

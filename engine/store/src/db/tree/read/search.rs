@@ -39,8 +39,8 @@ impl<'a> Search<'a> {
             hash,
             key,
             seq_max,
-            read_seq: tree.visible.load(Acquire),
-            has_range_deletes: tree.unflushed_deletes.any(),
+            read_seq: tree.visible_seq.load(Acquire),
+            has_range_deletes: tree.unflushed_deletes.may_exist(),
             range_delete_seq: 0,
             expiry_cutoff_ms: 0,
         }
@@ -144,7 +144,7 @@ impl<'a> Search<'a> {
 
     /// Searches the SSTables without blocking. Returns `None` if a block is not cached.
     #[inline]
-    pub(super) fn search_tables_now<S: Storage, R: Runtime>(
+    pub(super) fn try_search_tables<S: Storage, R: Runtime>(
         &mut self,
         tree: &Tree<S, R>,
         view: &View<S>,
@@ -155,7 +155,7 @@ impl<'a> Search<'a> {
                 break;
             }
             let DirectoryEntry { meta, table, .. } = entry;
-            match table.get_now(self.hash, self.key, self.seq_max, &mut ())? {
+            match table.try_get(self.hash, self.key, self.seq_max, &mut ())? {
                 Ok(Some(found)) => return Some(self.finish(tree, found, meta.id)),
                 Ok(None) => {}
                 Err(error) => return Some(Err(error)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Picker, span_of, total_bytes};
-use crate::lsm::compaction::{Choice, Reason};
+use crate::lsm::compaction::{Compaction, MergeReason};
 use crate::lsm::levels::{TableMeta, sort_by_smallest_key};
 use crate::sorted::sort_short;
 
@@ -11,8 +11,8 @@ use crate::sorted::sort_short;
 const SMALL_LEVEL_0_RATIO: u64 = 4;
 
 impl Picker<'_> {
-    /// Picks a trivial move for the level 0 tables that overlap nothing, once level 0 has `l0_tables` tables.
-    pub(super) fn move_level_0(&self) -> Option<Choice> {
+    /// Picks a trivial move for the level 0 tables that overlap nothing, once level 0 has `l0_trigger` tables.
+    pub(super) fn move_level_0(&self) -> Option<Compaction> {
         let tables = self.levels.tables(0);
         if tables.len() < self.options.l0_tables || self.any_busy(tables) {
             return None;
@@ -23,15 +23,15 @@ impl Picker<'_> {
             .filter(|group| group.len() == 1 && self.is_trivial_move(&group[0], base))
             .map(|group| (0, Arc::clone(&group[0])))
             .collect();
-        (!moves.is_empty()).then_some(Choice::Move {
+        (!moves.is_empty()).then_some(Compaction::Move {
             tables: moves,
-            to: base,
+            output_level: base,
         })
     }
 
     /// Picks a merge of as much of level 0 as possible, so that the base level is rewritten less often. Disjoint tables can
     /// go into separate merges.
-    pub(super) fn pick_level_0(&self) -> Option<Choice> {
+    pub(super) fn pick_level_0(&self) -> Option<Compaction> {
         let tables = self.levels.tables(0);
         if self.any_busy(tables) {
             return None;
@@ -43,17 +43,17 @@ impl Picker<'_> {
         sort_short(&mut groups, |group| std::cmp::Reverse(group.len()));
         groups.iter().find_map(|group| {
             let upper = self.expand_group(group, &groups);
-            self.merge(0, upper, self.targets.base, Reason::Level0)
+            self.merge(0, upper, self.targets.base, MergeReason::Level0)
         })
     }
 
     /// Merges a level 0 table into the base level, together with the rest of its overlapping group.
-    pub(super) fn merge_level_0_group(&self, table: &TableMeta) -> Option<Choice> {
+    pub(super) fn merge_level_0_group(&self, table: &TableMeta) -> Option<Compaction> {
         let groups = overlapping_groups(self.levels.tables(0));
         let is_table = |other: &Arc<TableMeta>| other.id == table.id;
         let group = groups.iter().find(|group| group.iter().any(is_table))?;
         let upper = self.expand_group(group, &groups);
-        self.merge(0, upper, self.targets.base, Reason::DeadRecords)
+        self.merge(0, upper, self.targets.base, MergeReason::DeadRecords)
     }
 
     /// Expands `group` with the groups that overlap the same base tables, so that those are rewritten once instead of once
@@ -66,7 +66,7 @@ impl Picker<'_> {
         let Some(span) = span_of(group) else {
             return Vec::new();
         };
-        let base_span = span_of(self.levels.run(self.targets.base, span));
+        let base_span = span_of(self.levels.overlapping_run(self.targets.base, span));
         let covered = base_span.map_or(span, |base_span| base_span.join(span));
         let others = groups.iter().filter(|other| {
             let other = span_of(other.as_slice());
@@ -81,19 +81,19 @@ impl Picker<'_> {
         let Some(span) = span_of(tables) else {
             return false;
         };
-        let base_bytes = total_bytes(self.levels.run(self.targets.base, span));
+        let base_bytes = total_bytes(self.levels.overlapping_run(self.targets.base, span));
         let bytes = total_bytes(tables);
         bytes <= self.options.table_bytes
             && bytes.saturating_mul(SMALL_LEVEL_0_RATIO) <= base_bytes
             && self.levels.level_0_runs() < self.options.l0_tables.saturating_mul(2)
     }
 
-    /// Merges level 0 into one table, excluding tables newer than `complete_upto`: an older table may still be inserted
+    /// Merges level 0 into one table, excluding tables newer than `ingest_horizon`: an ingested table may still be inserted
     /// between those.
-    fn merge_within_level_0(&self, tables: &[Arc<TableMeta>]) -> Option<Choice> {
-        let newer = tables.partition_point(|table| table.largest_seq > self.state.complete_upto);
+    fn merge_within_level_0(&self, tables: &[Arc<TableMeta>]) -> Option<Compaction> {
+        let newer = tables.partition_point(|table| table.largest_seq > self.state.ingest_horizon);
         let complete = tables.get(newer..).filter(|tables| tables.len() > 1)?;
-        self.merge(0, complete.to_vec(), 0, Reason::Level0)
+        self.merge(0, complete.to_vec(), 0, MergeReason::Level0)
     }
 }
 
@@ -117,7 +117,7 @@ fn overlapping_groups(tables: &[Arc<TableMeta>]) -> Vec<Vec<Arc<TableMeta>>> {
 #[cfg(test)]
 mod tests {
     use super::super::choose;
-    use super::super::tests::{level_0, options, pick, run, summary};
+    use super::super::tests::{level_0, options, pick, sorted_run, summary};
     use crate::lsm::compaction::StoreState;
     use crate::lsm::levels::Levels;
     use crate::lsm::levels::tests::{table, tree};
@@ -130,7 +130,7 @@ mod tests {
         for (_, table) in &mut tables {
             table.bytes = 10;
         }
-        tables.extend(run(6, 50, 2));
+        tables.extend(sorted_run(6, 50, 2));
         tree(tables)
     }
 
@@ -157,12 +157,12 @@ mod tests {
     }
 
     #[test]
-    fn merges_within_level_0_exclude_tables_newer_than_complete_upto() {
+    fn merges_within_level_0_exclude_tables_above_the_ingest_horizon() {
         let levels = small_level_0();
         let deletes = RangeDeletes::default();
         let choice_upto = |complete_upto| {
             let mut state = StoreState::idle(1000, &deletes);
-            state.complete_upto = complete_upto;
+            state.ingest_horizon = complete_upto;
             summary(&choose(&levels, &options(), &SortedSet::new(), &state))
         };
         assert_eq!(choice_upto(139), ("merge", vec![4, 3, 2, 1], 0));

@@ -44,7 +44,7 @@ fn a_cold_get_reads_three_blocks_and_a_repeated_get_none() {
     let table = open_with(reader.clone(), 1 << 20).unwrap();
     let (key, reads_at_open) = (b"user:00012345", reader.reads());
     let hash = hash_key(key);
-    assert!(table.get_now(hash, key, u64::MAX, &mut ()).is_none());
+    assert!(table.try_get(hash, key, u64::MAX, &mut ()).is_none());
     let mut events = Events::default();
     let found = block_on(table.get(hash, key, u64::MAX, &mut events));
     assert!(found.unwrap().is_some());
@@ -56,7 +56,7 @@ fn a_cold_get_reads_three_blocks_and_a_repeated_get_none() {
     assert_eq!(events.filter, [true]);
 
     let mut events = Events::default();
-    let found = table.get_now(hash, key, u64::MAX, &mut events).unwrap();
+    let found = table.try_get(hash, key, u64::MAX, &mut events).unwrap();
     assert_eq!(found.unwrap().unwrap().value, "value of 12345");
     let sources: Vec<_> = events.reads.iter().map(|read| read.source).collect();
     let (pinned, cached) = (BlockSource::Pinned, BlockSource::Cache);
@@ -147,7 +147,7 @@ fn the_filter_rules_out_most_absent_keys() {
     let absent = 20_000;
     for i in 0..absent {
         let key = format!("user:{i:08}x").into_bytes();
-        let found = table.get_now(hash_key(&key), &key, u64::MAX, &mut events);
+        let found = table.try_get(hash_key(&key), &key, u64::MAX, &mut events);
         assert_eq!(found.unwrap().unwrap(), None);
     }
     let passed = events.filter.iter().filter(|&&may_match| may_match).count();

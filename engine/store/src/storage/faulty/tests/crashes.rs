@@ -4,22 +4,24 @@ use super::*;
 use crate::sorted::SortedSet;
 
 /// Returns the surviving storage for each of 100 seeds of a torn crash mode.
-fn torn_survivors(storage: &FaultyStorage, power_loss: bool) -> Vec<FaultyStorage> {
+fn after_torn_crashes(storage: &FaultyStorage, power_loss: bool) -> Vec<FaultyStorage> {
     let mode = |seed| match power_loss {
         true => PowerLossTorn { seed },
         false => ProcessKilledTorn { seed },
     };
-    (0..100).map(|seed| storage.survivor(mode(seed))).collect()
+    (0..100)
+        .map(|seed| storage.after_crash(mode(seed)))
+        .collect()
 }
 
-fn epoch_of(storage: &FaultyStorage) -> u128 {
+fn boot_id_of(storage: &FaultyStorage) -> u128 {
     block_on(storage.load()).unwrap().host_epoch.unwrap()
 }
 
 #[test]
 fn a_kill_preserves_written_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    let survivor = storage.survivor(ProcessKilled);
+    let survivor = storage.after_crash(ProcessKilled);
     assert_eq!(segment_bytes(&survivor).unwrap(), b"syncwrit");
     assert_eq!(survivor.durable_bytes_of(&Segment(1)).unwrap(), b"sync");
 }
@@ -28,7 +30,7 @@ fn a_kill_preserves_written_bytes() {
 fn a_torn_kill_preserves_any_prefix_of_appended_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
     let mut lengths = SortedSet::new();
-    for survivor in torn_survivors(&storage, false) {
+    for survivor in after_torn_crashes(&storage, false) {
         let log = segment_bytes(&survivor).unwrap();
         assert!(log.len() >= 8 && b"syncwritappend".starts_with(&log));
         lengths.insert(log.len());
@@ -39,16 +41,16 @@ fn a_torn_kill_preserves_any_prefix_of_appended_bytes() {
 #[test]
 fn a_power_loss_preserves_only_synced_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"sync");
 }
 
 #[test]
 fn a_power_loss_after_a_kill_drops_unsynced_bytes() {
     let (storage, _writer) = storage_with_segment(b"sync", b"writ", b"append");
-    let killed = storage.survivor(ProcessKilled);
-    let survivor = killed.survivor(PowerLoss);
+    let killed = storage.after_crash(ProcessKilled);
+    let survivor = killed.after_crash(PowerLoss);
     assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
-    let twice = survivor.survivor(PowerLossTorn { seed: 1 });
+    let twice = survivor.after_crash(PowerLossTorn { seed: 1 });
     assert_eq!(segment_bytes(&twice).unwrap(), b"sync");
 }
 
@@ -58,7 +60,7 @@ fn a_torn_power_loss_tears_only_unsynced_sectors() {
     let (storage, mut writer) = storage_with_segment(&synced, &[2u8; 2000], &[]);
     writer.append(&[3u8; 300]).unwrap();
     let (mut whole, mut none, mut holes, mut garbage, mut later_only) = (0, 0, 0, 0, 0);
-    for survivor in torn_survivors(&storage, true) {
+    for survivor in after_torn_crashes(&storage, true) {
         let log = segment_bytes(&survivor).unwrap();
         assert_eq!(log[..700], synced);
         assert!(log.len() <= 3000);
@@ -79,7 +81,7 @@ fn a_torn_power_loss_tears_only_unsynced_sectors() {
 #[test]
 fn sectors_of_one_append_survive_whole_or_not_at_all() {
     let (storage, _writer) = storage_with_segment(&[1; 512], &[], &[2; 2048]);
-    for survivor in torn_survivors(&storage, true) {
+    for survivor in after_torn_crashes(&storage, true) {
         let log = segment_bytes(&survivor).unwrap();
         for sector in log.chunks(512) {
             let intact = sector.iter().filter(|&&byte| byte == 2).count();
@@ -92,25 +94,25 @@ fn sectors_of_one_append_survive_whole_or_not_at_all() {
 }
 
 #[test]
-fn the_host_epoch_changes_when_power_is_lost_and_only_then() {
+fn the_boot_id_changes_only_on_power_loss() {
     let storage = FaultyStorage::new();
-    let before = epoch_of(&storage);
-    assert_eq!(epoch_of(&storage.survivor(ProcessKilled)), before);
-    assert_ne!(epoch_of(&storage.survivor(PowerLoss)), before);
+    let before = boot_id_of(&storage);
+    assert_eq!(boot_id_of(&storage.after_crash(ProcessKilled)), before);
+    assert_ne!(boot_id_of(&storage.after_crash(PowerLoss)), before);
     let torn = PowerLossTorn { seed: 3 };
-    assert_ne!(epoch_of(&storage.survivor(torn)), before);
+    assert_ne!(boot_id_of(&storage.after_crash(torn)), before);
 }
 
 #[test]
 fn a_new_object_is_durable_after_its_first_sync() {
     let (storage, writer) = storage_with_segment(b"", b"writ", b"");
     block_on(storage.commit("meta".into())).unwrap();
-    let before_sync = storage.survivor(PowerLoss);
+    let before_sync = storage.after_crash(PowerLoss);
     assert_eq!(segment_bytes(&before_sync), None);
     assert_eq!(before_sync.meta().unwrap(), "meta");
 
     block_on(writer.settle(0, Synced)).unwrap();
-    let after_sync = storage.survivor(PowerLoss);
+    let after_sync = storage.after_crash(PowerLoss);
     assert_eq!(segment_bytes(&after_sync).unwrap(), b"");
 }
 
@@ -118,24 +120,27 @@ fn a_new_object_is_durable_after_its_first_sync() {
 fn an_overwritten_object_can_reappear_until_the_new_one_is_synced() {
     let (storage, _old) = storage_with_segment(b"old", b"", b"");
     let mut new = block_on(storage.create(Segment(1))).unwrap();
-    append_and_settle(&mut new, b"new", Written).unwrap();
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"old");
-    assert_eq!(after_crash(&storage, ProcessKilled).unwrap(), b"new");
-    let survivors = torn_survivors(&storage, true);
+    append_and_persist(&mut new, b"new", Written).unwrap();
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"old");
+    assert_eq!(
+        segment_after_crash(&storage, ProcessKilled).unwrap(),
+        b"new"
+    );
+    let survivors = after_torn_crashes(&storage, true);
     let outcomes: SortedSet<_> = survivors.iter().map(segment_bytes).collect();
     assert!(outcomes.contains(&Some(b"old".to_vec())));
     assert!(outcomes.contains(&Some(b"new".to_vec())));
     block_on(new.settle(3, Synced)).unwrap();
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"new");
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"new");
 }
 
 #[test]
 fn replace_persists_the_name_but_not_unsynced_bytes() {
     let (storage, writer) = storage_with_segment(b"sync", b"writ", b"");
     block_on(storage.replace(Segment(1), Table(2))).unwrap();
-    let survivor = storage.survivor(PowerLoss);
+    let survivor = storage.after_crash(PowerLoss);
     assert_eq!(survivor.objects(), [(Table(2), 4)]);
-    for survivor in torn_survivors(&storage, true) {
+    for survivor in after_torn_crashes(&storage, true) {
         assert_eq!(survivor.objects().len(), 1);
         assert_eq!(survivor.bytes_of(&Table(2)).unwrap()[..4], *b"sync");
     }
@@ -151,10 +156,10 @@ fn replace_persists_the_name_but_not_unsynced_bytes() {
 fn a_removed_object_may_reappear_until_the_next_commit() {
     let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
     block_on(storage.remove(vec![Segment(1)])).unwrap();
-    assert_eq!(after_crash(&storage, ProcessKilled), None);
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
+    assert_eq!(segment_after_crash(&storage, ProcessKilled), None);
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"sync");
     for power_loss in [false, true] {
-        let survivors = torn_survivors(&storage, power_loss);
+        let survivors = after_torn_crashes(&storage, power_loss);
         let reappeared = survivors.iter().filter_map(segment_bytes).count();
         assert!((20..80).contains(&reappeared), "{reappeared}");
     }
@@ -163,7 +168,7 @@ fn a_removed_object_may_reappear_until_the_next_commit() {
     block_on(storage.remove(vec![Segment(1)])).unwrap();
     block_on(storage.commit("meta".into())).unwrap();
     for mode in CrashMode::all(0..20) {
-        assert_eq!(after_crash(&storage, mode), None);
+        assert_eq!(segment_after_crash(&storage, mode), None);
     }
 }
 
@@ -171,9 +176,9 @@ fn a_removed_object_may_reappear_until_the_next_commit() {
 fn a_truncated_tail_may_reappear_until_a_later_write() {
     let (storage, _old) = storage_with_segment(b"sync", b"writ", b"");
     let _writer = block_on(storage.resume(Segment(1), 2)).unwrap();
-    assert_eq!(after_crash(&storage, ProcessKilled).unwrap(), b"sy");
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sync");
-    let survivors = torn_survivors(&storage, true);
+    assert_eq!(segment_after_crash(&storage, ProcessKilled).unwrap(), b"sy");
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"sync");
+    let survivors = after_torn_crashes(&storage, true);
     let outcomes: SortedSet<_> = survivors.iter().map(segment_bytes).collect();
     assert_eq!(outcomes.len(), 2, "{outcomes:?}");
 }
@@ -182,8 +187,8 @@ fn a_truncated_tail_may_reappear_until_a_later_write() {
 fn a_truncation_is_durable_after_a_later_write() {
     let (storage, _old) = storage_with_segment(b"sync", b"", b"");
     let mut writer = block_on(storage.resume(Segment(1), 2)).unwrap();
-    append_and_settle(&mut writer, b"x", Written).unwrap();
-    assert_eq!(after_crash(&storage, PowerLoss).unwrap(), b"sy");
+    append_and_persist(&mut writer, b"x", Written).unwrap();
+    assert_eq!(segment_after_crash(&storage, PowerLoss).unwrap(), b"sy");
 }
 
 #[test]
@@ -225,7 +230,7 @@ fn a_crash_during_a_remove_removes_half_and_during_a_checkpoint_leaves_no_meta()
     storage.set_plan(crash.clone());
     let objects = (0..4).map(Table).collect();
     assert_fails(block_on(storage.remove(objects)), Lost);
-    let remaining = storage.survivor(ProcessKilled).objects();
+    let remaining = storage.after_crash(ProcessKilled).objects();
     assert_eq!(remaining, [(Table(2), 0), (Table(3), 0)]);
 
     let (storage, _writer) = storage_with_segment(b"sync", b"", b"");
@@ -239,12 +244,12 @@ fn a_crash_during_a_remove_removes_half_and_during_a_checkpoint_leaves_no_meta()
 }
 
 #[test]
-fn restart_crashes_the_storage_but_survivor_does_not() {
+fn restart_crashes_the_storage_but_after_crash_does_not() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
-    let _ = storage.survivor(PowerLoss);
-    append_and_settle(&mut writer, b"more", Synced).unwrap();
+    let _ = storage.after_crash(PowerLoss);
+    append_and_persist(&mut writer, b"more", Synced).unwrap();
     let _ = storage.restart(PowerLoss);
-    assert_fails(append_and_settle(&mut writer, b"x", Synced), Lost);
+    assert_fails(append_and_persist(&mut writer, b"x", Synced), Lost);
 }
 
 /// Appends two records. Each is synced, and followed by a commit of the record count.
@@ -277,7 +282,7 @@ fn every_crash_point_preserves_exactly_the_guaranteed_data() {
         let storage = FaultyStorage::with_plan(point.plan());
         assert_fails(block_on(write_two_records(&storage)), Lost);
         assert_eq!(storage.operations(), point.index + 1);
-        let summaries = [ProcessKilled, PowerLoss].map(|mode| summary(&storage.survivor(mode)));
+        let summaries = [ProcessKilled, PowerLoss].map(|mode| summary(&storage.after_crash(mode)));
         actual.push(summaries.join(" "));
     }
     // One row per operation, with a crash before, during and after it. Each cell shows the state after a kill, then after a
@@ -307,7 +312,7 @@ fn every_crash_point_preserves_exactly_the_guaranteed_data() {
 #[test]
 fn torn_writes_are_determined_by_the_seed() {
     let (storage, _writer) = storage_with_segment(&[1; 700], &[2; 2000], &[3; 900]);
-    let survivor = |seed| after_crash(&storage, PowerLossTorn { seed });
+    let survivor = |seed| segment_after_crash(&storage, PowerLossTorn { seed });
     assert_eq!(survivor(7), survivor(7));
     let outcomes: SortedSet<_> = (0..20).map(survivor).collect();
     assert!(outcomes.len() > 5);

@@ -46,14 +46,14 @@ fn a_failed_write_leaves_a_prefix_and_an_unusable_writer() {
     for (fault, kind) in [(Fault::Fail, Failed), (Fault::Full, Full)] {
         let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
         storage.set_plan(Plan::new().once(When::kind(OpKind::SettleWritten), fault));
-        assert_fails(append_and_settle(&mut writer, b"more", Written), kind);
+        assert_fails(append_and_persist(&mut writer, b"more", Written), kind);
         assert_eq!(segment_bytes(&storage).unwrap(), b"syncmo");
         assert_fails(block_on(writer.settle(8, Written)), kind);
         assert_fails(writer.append(b"x"), kind);
         block_on(writer.settle(6, Written)).unwrap();
 
         let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
-        append_and_settle(&mut writer, b"again", Synced).unwrap();
+        append_and_persist(&mut writer, b"again", Synced).unwrap();
         assert_eq!(storage.durable_bytes_of(&Segment(1)).unwrap(), b"syncagain");
     }
 }
@@ -63,33 +63,33 @@ fn a_failed_sync_leaves_bytes_written_and_the_object_unsyncable() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     let fail = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
     storage.set_plan(fail);
-    assert_fails(append_and_settle(&mut writer, b"more", Synced), Failed);
+    assert_fails(append_and_persist(&mut writer, b"more", Synced), Failed);
     assert_eq!(segment_bytes(&storage).unwrap(), b"syncmore");
     block_on(writer.settle(4, Synced)).unwrap();
     for upto in [5, 8] {
         let later = block_on(writer.settle(upto, Synced));
         assert_fails(later, Failed);
     }
-    append_and_settle(&mut writer, b"x", Written).unwrap();
+    append_and_persist(&mut writer, b"x", Written).unwrap();
     let survivor = storage.restart(PowerLoss);
     assert_eq!(segment_bytes(&survivor).unwrap(), b"sync");
 
     let killed = storage.restart(ProcessKilled);
     let mut writer = block_on(killed.resume(Segment(1), 4)).unwrap();
-    assert_fails(append_and_settle(&mut writer, b"y", Synced), Failed);
+    assert_fails(append_and_persist(&mut writer, b"y", Synced), Failed);
     let mut writer = block_on(killed.create(Segment(1))).unwrap();
-    append_and_settle(&mut writer, b"y", Synced).unwrap();
+    append_and_persist(&mut writer, b"y", Synced).unwrap();
 }
 
 #[test]
 fn a_sync_on_a_full_disk_fails_like_a_write() {
     let (storage, mut writer) = storage_with_segment(b"sync", b"", b"");
     storage.set_capacity(Some(6));
-    assert_fails(append_and_settle(&mut writer, b"more", Synced), Full);
+    assert_fails(append_and_persist(&mut writer, b"more", Synced), Full);
     assert_eq!(segment_bytes(&storage).unwrap(), b"syncmo");
     storage.set_capacity(None);
     let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
-    append_and_settle(&mut writer, b"more", Synced).unwrap();
+    append_and_persist(&mut writer, b"more", Synced).unwrap();
 }
 
 #[test]
@@ -116,11 +116,11 @@ fn a_full_disk_rejects_writes_until_space_is_freed() {
     assert_eq!(block_on(storage.room()).unwrap(), Some(0));
     assert_fails(block_on(storage.create(Table(1))), Full);
     assert_fails(block_on(storage.commit("m".into())), Full);
-    assert_fails(append_and_settle(&mut writer, b"more", Written), Full);
+    assert_fails(append_and_persist(&mut writer, b"more", Written), Full);
     assert_eq!(segment_bytes(&storage).unwrap(), b"sync");
     storage.set_full(false);
     let mut writer = block_on(storage.resume(Segment(1), 4)).unwrap();
-    append_and_settle(&mut writer, b"more", Written).unwrap();
+    append_and_persist(&mut writer, b"more", Written).unwrap();
     block_on(storage.commit("m".into())).unwrap();
 }
 

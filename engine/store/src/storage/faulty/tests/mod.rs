@@ -22,16 +22,16 @@ fn storage_with_segment(
     let storage = FaultyStorage::new();
     let mut writer = block_on(storage.create(Segment(1))).unwrap();
     if !synced.is_empty() {
-        append_and_settle(&mut writer, synced, Synced).unwrap();
+        append_and_persist(&mut writer, synced, Synced).unwrap();
     }
     if !written.is_empty() {
-        append_and_settle(&mut writer, written, Written).unwrap();
+        append_and_persist(&mut writer, written, Written).unwrap();
     }
     writer.append(appended).unwrap();
     (storage, writer)
 }
 
-fn append_and_settle(writer: &mut FaultyWriter, bytes: &[u8], to: Durability) -> Result<()> {
+fn append_and_persist(writer: &mut FaultyWriter, bytes: &[u8], to: Durability) -> Result<()> {
     let upto = writer.append(bytes)?;
     block_on(writer.settle(upto, to))
 }
@@ -50,8 +50,8 @@ fn segment_bytes(storage: &FaultyStorage) -> Option<Vec<u8>> {
 }
 
 /// Returns segment 1 as it would be after a crash now.
-fn after_crash(storage: &FaultyStorage, mode: CrashMode) -> Option<Vec<u8>> {
-    segment_bytes(&storage.survivor(mode))
+fn segment_after_crash(storage: &FaultyStorage, mode: CrashMode) -> Option<Vec<u8>> {
+    segment_bytes(&storage.after_crash(mode))
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn every_operation_is_counted_in_order() {
 }
 
 #[test]
-fn settle_persists_only_the_requested_bytes() {
+fn only_the_requested_bytes_are_persisted() {
     let (storage, mut writer) = storage_with_segment(b"", b"", b"aa");
     writer.append(b"bb").unwrap();
     block_on(writer.settle(2, Written)).unwrap();
@@ -117,7 +117,7 @@ fn settle_persists_only_the_requested_bytes() {
 }
 
 #[test]
-fn a_settle_call_past_the_end_is_invalid() {
+fn persisting_past_the_end_is_invalid() {
     let (_storage, writer) = storage_with_segment(b"", b"", b"aa");
     assert_fails(block_on(writer.settle(3, Written)), Invalid);
 }
@@ -152,7 +152,7 @@ fn a_superseded_writer_is_rejected() {
     let mut new = block_on(storage.resume(Segment(1), 2)).unwrap();
     assert_fails(old.append(b"x"), Invalid);
     assert_fails(block_on(old.settle(2, Written)), Invalid);
-    append_and_settle(&mut new, b"new", Written).unwrap();
+    append_and_persist(&mut new, b"new", Written).unwrap();
     assert_eq!(segment_bytes(&storage).unwrap(), b"synew");
 }
 

@@ -6,36 +6,36 @@ use super::*;
 use crate::sim::TestRuntime;
 use crate::{Runtime, Work};
 
-fn held_syncs() -> Plan {
+fn block_syncs() -> Plan {
     Plan::new().always(When::kind(OpKind::SettleSynced), Fault::Hold)
 }
 
 #[test]
-fn concurrent_settle_calls_share_one_sync() {
+fn concurrent_sync_requests_share_one_sync() {
     let runtime = TestRuntime::new(1);
     let (storage, mut writer) = storage_with_segment(b"", b"", b"");
-    storage.set_plan(held_syncs());
+    storage.set_plan(block_syncs());
     for _ in 0..5 {
         let upto = writer.append(b"ab").unwrap();
         let sync = writer.settle(upto, Synced);
         runtime.spawn(Work::Upkeep, async move { sync.await.unwrap() });
     }
     runtime.run_until_idle();
-    assert_eq!((storage.held().len(), runtime.tasks()), (5, 5));
+    assert_eq!((storage.held().len(), runtime.task_count()), (5, 5));
     assert_eq!(storage.durable_objects(), []);
     storage.release_all();
     runtime.run_until_idle();
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
     assert_eq!(storage.count(OpKind::SettleSynced), 5);
     assert_eq!(storage.syncs(), 1);
     assert_eq!(storage.durable_objects(), [(Segment(1), 10)]);
 }
 
 #[test]
-fn a_dropped_settle_call_still_takes_effect() {
+fn a_dropped_sync_request_still_takes_effect() {
     let runtime = TestRuntime::new(1);
     let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
-    storage.set_plan(held_syncs());
+    storage.set_plan(block_syncs());
     let sync = writer.settle(5, Synced);
     runtime.spawn(Work::Upkeep, async move { sync.await.unwrap() });
     runtime.run_until_idle();
@@ -45,7 +45,7 @@ fn a_dropped_settle_call_still_takes_effect() {
 }
 
 #[test]
-fn an_unpolled_settle_call_has_no_effect() {
+fn an_unpolled_sync_request_has_no_effect() {
     let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
     let operations = storage.operations();
     drop(writer.settle(5, Synced));
@@ -54,7 +54,7 @@ fn an_unpolled_settle_call_has_no_effect() {
 }
 
 #[test]
-fn a_settle_call_outlives_its_writer() {
+fn a_sync_request_outlives_its_writer() {
     let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
     let sync = writer.settle(5, Synced);
     drop(writer);
@@ -66,7 +66,7 @@ fn a_settle_call_outlives_its_writer() {
 fn a_crash_wakes_all_waiters() {
     let runtime = TestRuntime::new(1);
     let (storage, writer) = storage_with_segment(b"", b"", b"bytes");
-    storage.set_plan(held_syncs());
+    storage.set_plan(block_syncs());
     let sync = writer.settle(5, Synced);
     runtime.spawn(Work::Upkeep, async move {
         assert_fails(sync.await, Lost);
@@ -74,7 +74,7 @@ fn a_crash_wakes_all_waiters() {
     runtime.run_until_idle();
     storage.crash();
     runtime.run_until_idle();
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
     assert_eq!(storage.restart(PowerLoss).objects(), []);
 }
 
@@ -83,7 +83,7 @@ fn a_failed_sync_fails_all_later_waiters() {
     let runtime = TestRuntime::new(1);
     let (storage, mut writer) = storage_with_segment(b"", b"", b"");
     let first_sync = When::kind(OpKind::SettleSynced);
-    storage.set_plan(held_syncs().once(first_sync, Fault::Fail));
+    storage.set_plan(block_syncs().once(first_sync, Fault::Fail));
     for _ in 0..3 {
         let upto = writer.append(b"ab").unwrap();
         let sync = writer.settle(upto, Synced);
@@ -96,7 +96,7 @@ fn a_failed_sync_fails_all_later_waiters() {
         storage.release(index);
         runtime.run_until_idle();
     }
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
     assert_eq!(storage.durable_objects(), []);
 }
 
@@ -118,7 +118,7 @@ fn trace(seed: u64) -> (Vec<Op>, u64, Option<Vec<u8>>) {
         });
     }
     runtime.advance(Duration::from_secs(1));
-    assert_eq!(runtime.tasks(), 0);
+    assert_eq!(runtime.task_count(), 0);
     let segment = segment_bytes(&storage.restart(PowerLossTorn { seed }));
     (storage.log(), runtime.fingerprint(), segment)
 }

@@ -2,13 +2,13 @@
 
 use trilith_cluster::ring::Mode;
 use trilith_fuzz::keyspace::{
-    COMMANDS, KEYSPACES, NOW_MS, PATCH_FLAG, TINY_LIMITS, VARIANTS, build_increment, commands,
-    maintenance_payloads, range,
+    COMMANDS, KEYSPACES, NOW_MS, PATCH_FLAG, TINY_LIMITS, VARIANTS, increment_payload,
+    maintenance_payloads, parse_commands, range_of_k,
 };
 use trilith_redis::archive::aof::encode;
 use trilith_redis::command::{
-    Author, Bounds, Command, Cursors, Position, PubSubMessage, Quota, Receipt, Scope, State,
-    Transaction, WatchedKey, apply, bounded_payload, effect_payloads, fuzz, with_receipts,
+    ApplyParams, Author, Command, Cursors, Position, PubSubMessage, Quota, Receipt, Scope, State,
+    Transaction, WatchedKey, apply, effect_payloads, fuzz, payload_with_params, with_receipts,
 };
 use trilith_store::ranges::Changes;
 
@@ -110,23 +110,23 @@ fn logged_commands() -> SeedResult {
         ("publish", publish()),
         ("swap", Command::SwapDatabases([0, 1])),
         ("watch", Command::Watch(split_args("k {k}b")).in_database(2)),
-        ("conditional", transaction(commands(CONDITIONAL))),
+        ("conditional", transaction(parse_commands(CONDITIONAL))),
     ];
     for (name, (_, _, lines)) in VARIANT_NAMES.into_iter().zip(VARIANTS) {
-        cases.push((name, transaction(commands(lines))));
+        cases.push((name, transaction(parse_commands(lines))));
         let mut file = [encode::STANDALONE, b"\r\n"].concat();
         for line in lines.split("; ") {
             encode::command(&mut file, &split_args(line));
         }
         write("aof", name, &[2], file)?;
     }
-    let bounds = Bounds {
+    let params = ApplyParams {
         limits: TINY_LIMITS,
-        ..Bounds::with_quota(Quota::Memory(1 << 20))
+        ..ApplyParams::with_quota(Quota::Memory(1 << 20))
     };
     for (name, command) in cases {
         write("command_decode", name, &[], encode_command(&command))?;
-        let payload = bounded_payload(&command, Some(bounds));
+        let payload = payload_with_params(&command, Some(params));
         write("payload", name, &[], payload)?;
     }
     Ok(())
@@ -137,7 +137,7 @@ fn entries() -> SeedResult {
     for (name, payload) in names.into_iter().zip(maintenance_payloads()) {
         write("payload", name, &[], payload)?;
     }
-    write("payload", "build-step", &[], build_increment(1))?;
+    write("payload", "build-step", &[], increment_payload(1))?;
     let mut receipts = Vec::new();
     for result in [&b""[..], b"result"] {
         Receipt {
@@ -148,7 +148,7 @@ fn entries() -> SeedResult {
         .encode(&mut receipts);
     }
     let set = crate::parse_command("SET k v").ok_or("SET is a command")?;
-    let authored = Author::attach(Author::new(9), bounded_payload(&set, None));
+    let authored = Author::attach(Author::new(9), payload_with_params(&set, None));
     let payload = with_receipts(&receipts, &authored);
     write("payload", "receipts-and-author", &[], payload)
 }
@@ -161,14 +161,14 @@ fn effects() -> SeedResult {
     };
     let mut changes = Changes::default();
     let mut state = State::new(&KEYSPACES[large_index(0)], &mut changes, scope);
-    for command in commands("HEXPIRE k 5 FIELDS 1 e9; SET {k}s v EX 5") {
+    for command in parse_commands("HEXPIRE k 5 FIELDS 1 e9; SET {k}s v EX 5") {
         apply(&command, &mut state).map_err(|abort| format!("{abort:?}"))?;
     }
     for (_, payload) in effect_payloads(&state, &[]) {
         write("payload", "effects", &[], payload)?;
     }
     // Only a running node writes the following, so they are encoded as docs/internals/format.md describes.
-    let [low, high] = range().to_le_bytes();
+    let [low, high] = range_of_k().to_le_bytes();
     let mut journal = Vec::new();
     let placeholder = [&b"VALUE"[..], b"k", &[low, high, 0, 9, 1, 2, 3]];
     encode::command(&mut journal, &placeholder);

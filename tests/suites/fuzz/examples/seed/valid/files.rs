@@ -81,7 +81,7 @@ fn manifest() -> SeedResult {
     };
     let manifest = Manifest {
         next_object: 3,
-        typed: true,
+        has_value_types: true,
         settings: vec![1, 4, 0].into(),
         staged: vec![staged],
         ..Manifest::default()

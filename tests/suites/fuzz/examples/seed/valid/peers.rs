@@ -16,9 +16,9 @@ use trilith_cluster::ring::mux::{
 use trilith_cluster::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting::ScriptKind;
-use trilith_fuzz::keyspace::{KEYSPACES, commands};
+use trilith_fuzz::keyspace::{KEYSPACES, parse_commands};
 use trilith_fuzz::node::cluster_map;
-use trilith_redis::command::{Reply, SEMANTICS_0_3, Shape, Source, fuzz};
+use trilith_redis::command::{Reply, SEMANTICS_0_3, Shape, WaitSource, fuzz};
 use trilith_session::pubsub::Announcement;
 use trilith_store::random::Random;
 
@@ -101,7 +101,7 @@ fn forwarding() -> Vec<PeerMessage> {
         }),
         status(RequestStatus::InProgress),
         status(RequestStatus::Ended { last: 9 }),
-        response(effect::Outcome::Returned("result".into())),
+        response(effect::Outcome::CallResult("result".into())),
         response(effect::Outcome::Batch {
             replies: replies(),
             first: LogId::default(),
@@ -133,7 +133,7 @@ fn notices() -> Vec<PeerMessage> {
         PeerMessage::Waiters(vec![OldestWaiter {
             database: 1,
             key: "k".into(),
-            source: Source::Claim("g".into(), 5),
+            source: WaitSource::Claim("g".into(), 5),
             client: 2,
             waited_ms: 3,
         }]),
@@ -266,7 +266,7 @@ fn calls() -> SeedResult {
         (0, script((2_u8, 5_u64))?),
     ];
     payload("scripts", 6, (0_u8, scripts, options))?;
-    let exec = encode_command(&transaction(commands("GET k; INCR k")));
+    let exec = encode_command(&transaction(parse_commands("GET k; INCR k")));
     let exec = (1_u8, exec, vec![(1_u8, script(0_u8)?)], vec![1_u128 << 64]);
     payload("transaction", 6, (0_u8, vec![exec], options))?;
     payload("watch", 6, (1_u8, 1_u128 << 64, 0_u8, split_args("a b")))

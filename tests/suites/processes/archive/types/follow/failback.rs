@@ -63,8 +63,8 @@ fn change_mode(root: &Path, source: SocketAddr, entry: SocketAddr, mode: &str) -
         command().arg("--take-over").succeeds();
         Ok(())
     })?;
-    let found = as_replicated(contents(&mut target.connect()?)?);
-    let expected = as_replicated(contents(&mut client)?);
+    let found = strip_unreplicated(contents(&mut target.connect()?)?);
+    let expected = strip_unreplicated(contents(&mut client)?);
     assert_same(&found, &expected, "the takeover");
     assert_eq!(found[&(9, "count".into())][1], count.to_string());
     assert_has_library(&mut target.connect()?)?;

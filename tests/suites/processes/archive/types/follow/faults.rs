@@ -167,7 +167,7 @@ fn resume_after_failover(is_lost: bool) -> io::Result<()> {
         let settings = ["--dir", to_str(migration.root.path())];
         let promoted = Migration::empty(server.address(), &settings)?;
         let mut saved = read()?;
-        // The saved position lags behind the target by a time that depends on the machine.
+        // Overwrite the saved position, because its lag behind the target depends on the machine's speed.
         saved["position"] = position;
         saved["source"] = promoted.redis.address().to_string().into();
         let directory = create_dir(promoted.root.path(), "state")?;
@@ -196,7 +196,7 @@ fn assert_incomplete(mut command: Command) {
 }
 
 #[test]
-fn a_skipped_key_is_not_a_success() -> io::Result<()> {
+fn a_skipped_key_causes_a_nonzero_exit_code() -> io::Result<()> {
     with_node(NO_ARGS, |migration, server, source| {
         let set_long = format!("SET {} 1", "k".repeat(70_000));
         let mut follower = migration.follow("following")?;
@@ -243,7 +243,7 @@ fn source_libraries_replace_target_libraries() -> io::Result<()> {
 }
 
 #[test]
-fn skipped_libraries_are_not_a_success() -> io::Result<()> {
+fn skipped_libraries_cause_a_nonzero_exit_code() -> io::Result<()> {
     let settings = ["--notify-keyspace-events", "EA"];
     with_node(&settings, |migration, server, source| {
         load_library(source, "a", "f", 1)?;

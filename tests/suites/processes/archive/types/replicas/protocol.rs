@@ -70,7 +70,7 @@ fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()
         let server = options.start(root.path())?;
         let mut client = server.connect()?;
         let mut replica = SyncClient::attach(server.address(), "PING")?;
-        // The slot of b is below that of a, so both modes have the same order.
+        // Key b has a lower slot than a, so cluster mode writes them in the same order as standalone mode.
         for (lines, expected) in [
             ("INCR a", "SET a 1"),
             ("MSET b 2 a 2", "MULTI; SET b 2; SET a 2; EXEC"),

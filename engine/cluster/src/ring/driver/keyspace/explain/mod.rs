@@ -71,7 +71,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             return Ok(path);
         }
         if !command.is_write() {
-            let outcome = self.shards.read_index(range, ReadLevel::Configured).await;
+            let outcome = self.shards.read_index(range, ReadLevel::Default).await;
             path.outcome = Some(outcome);
         }
         if path.is_served_locally() && self.shards.generation_of(range).is_some() {
@@ -145,16 +145,16 @@ impl KeyPath {
         lines.push(match &self.outcome {
             None => format!(
                 "write: acknowledged once stored by {} of {} voters and applied by the leader",
-                voters.quorum.acknowledge(),
-                voters.quorum.replicas()
+                voters.quorum.write_quorum(),
+                voters.quorum.replica_count()
             ),
             Some(Outcome::Read {
                 index,
                 behind_ms: None,
             }) => format!(
                 "strong read: served locally at index {index} or later, leadership confirmed by {} of {} voters",
-                voters.quorum.confirm(),
-                voters.quorum.replicas()
+                voters.quorum.confirm_quorum(),
+                voters.quorum.replica_count()
             ),
             Some(Outcome::Read {
                 index,
@@ -198,9 +198,9 @@ impl KeyPath {
             ("leader", or_null(self.leader.map(format_id), Reply::text)),
             ("term", or_null(term, number)),
             ("nodes", Reply::Array(self.nodes())),
-            ("n", quorum_field(Quorum::replicas)),
-            ("w", quorum_field(Quorum::acknowledge)),
-            ("r", quorum_field(Quorum::read)),
+            ("n", quorum_field(Quorum::replica_count)),
+            ("w", quorum_field(Quorum::write_quorum)),
+            ("r", quorum_field(Quorum::read_quorum)),
             ("index", or_null(index, number)),
             ("behind-ms", or_null(behind_ms, number)),
             ("steps", Reply::Array(steps)),

@@ -27,7 +27,7 @@ pub struct ReplicatedLog<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
     /// Whether reads of a range can be piggybacked on the preceding writes.
     pub fn can_piggyback(&self, range: RangeId, consistency: Consistency) -> bool {
-        piggyback::is_possible(&self.shards.lock(range), range, consistency)
+        piggyback::can_piggyback(&self.shards.lock(range), range, consistency)
     }
 
     /// Makes one attempt to send a call to the driver of a range's remote leader, and returns the outcome.

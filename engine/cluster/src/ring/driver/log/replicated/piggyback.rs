@@ -24,16 +24,16 @@ pub(super) type PiggybackedReads<S, R> = Vec<(usize, Arc<PiggybackedRead<S, R>>)
 pub(super) fn commit_confirms(configuration: &Configuration, consistency: Consistency) -> bool {
     let quorum = configuration.voters.quorum;
     let needed = match consistency.read_level() {
-        ReadLevel::Strong { min_replicas } => quorum.confirm().max(min_replicas),
-        ReadLevel::Configured if configuration.reads_are_strong() => quorum.confirm(),
-        ReadLevel::Configured | ReadLevel::Weak => 0,
+        ReadLevel::Strong { min_replicas } => quorum.confirm_quorum().max(min_replicas),
+        ReadLevel::Default if configuration.reads_are_strong() => quorum.confirm_quorum(),
+        ReadLevel::Default | ReadLevel::Weak => 0,
     };
-    !configuration.has_one_member() && !configuration.is_joint() && quorum.commit() >= needed
+    !configuration.has_one_member() && !configuration.is_joint() && quorum.commit_quorum() >= needed
 }
 
-/// Whether reads can be piggybacked on this node. A follower must receive commits promptly, and be able to find the writes
-/// by their receipt.
-pub(super) fn is_possible<S: Storage, R: Runtime>(
+/// Whether reads can be piggybacked on this node. A follower must receive commits promptly, and be able to recognise its
+/// forwarded writes in the log by their receipt.
+pub(super) fn can_piggyback<S: Storage, R: Runtime>(
     shard: &Shard<S, R>,
     range: RangeId,
     consistency: Consistency,
@@ -42,7 +42,7 @@ pub(super) fn is_possible<S: Storage, R: Runtime>(
         let configuration = replica.configuration();
         let can_find_writes = || {
             shard.env.mode == Mode::Standalone
-                && replica.is_current()
+                && replica.is_up_to_date()
                 && configuration.writes_survive()
                 && configuration.commit_implies_ack(consistency.w)
         };

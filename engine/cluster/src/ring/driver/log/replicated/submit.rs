@@ -86,8 +86,15 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
     fn forward_reads(&self, ops: &[Op<'_>], reads: &[usize], round: &mut PendingRound<S, R>) {
         let (first, consistency, group) = (&ops[reads[0]], round.consistency, &round.group);
         round.indexes.extend(reads);
-        let next = || self.cluster.next_candidate(first.range, first.tries);
-        let Some(to) = first.hint.filter(|&node| node != self.env.id).or_else(next) else {
+        let next = || {
+            self.cluster
+                .next_candidate(first.range, first.failed_attempts)
+        };
+        let Some(to) = first
+            .next_node
+            .filter(|&node| node != self.env.id)
+            .or_else(next)
+        else {
             group.add(Some(Outcome::NotLeader(None)));
             return round.lens.push(reads.len());
         };
@@ -123,11 +130,11 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         let is_slow = |replica: &Replica| {
             let is_stalled = replica.is_stalled() && !replica.is_leader();
             (is_stalled || replica.is_far_behind() && !consistency.weak)
-                && first.tries.is_multiple_of(2)
+                && first.failed_attempts.is_multiple_of(2)
         };
         let fallback = match first.kind {
             Kind::Write => Outcome::Unknown,
-            _ if first.hint.is_some() || shard.mux.replica(range).is_none_or(is_slow) => {
+            _ if first.next_node.is_some() || shard.mux.replica(range).is_none_or(is_slow) => {
                 return false;
             }
             Kind::Read | Kind::AdvanceClock => Outcome::NotLeader(None),
@@ -150,7 +157,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         self.lens.push(len);
         if let Some(queue) = shard.queues.get_mut(&range) {
             let submitted = pending[..len].iter().map(|&index| &ops[index]);
-            for op in submitted.filter(|op| op.tries == 0) {
+            for op in submitted.filter(|op| op.failed_attempts == 0) {
                 queue.writes += u64::from(op.is_write());
                 queue.reads += u64::from(op.kind == Kind::Read);
             }
@@ -171,7 +178,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         let (range, consistency) = (ops[pending[0]].range, self.consistency);
         let (mut payloads, mut reads) = (Vec::with_capacity(pending.len()), Vec::new());
         let is_forwarded = !shard.mux.replica(range).is_some_and(Replica::is_leader);
-        let can_piggyback = || piggyback::is_possible(shard, range, consistency);
+        let can_piggyback = || piggyback::can_piggyback(shard, range, consistency);
         let (mut bytes, mut values) = (0, 0);
         for &index in pending {
             let op = &ops[index];

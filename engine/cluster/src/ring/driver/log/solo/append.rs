@@ -50,13 +50,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             let entry = owned.get(range)?.ownership.next_entry(now, content);
             let state = &atomics[range as usize];
             state.time_ms.store(entry.time_ms, Relaxed);
-            // The count changes only under the lock.
+            // A load and a store suffice, because the count changes only under the lock.
             let writes = state.writes.load(Relaxed) + u64::from(is_command);
             state.writes.store(writes, Relaxed);
             Some(LocalEntry {
                 range,
                 entry,
-                continues: is_atomic_with_next,
+                atomic_with_next: is_atomic_with_next,
             })
         });
         let ticket = match self.env.store.ranges().append_local(entries, submission) {
@@ -86,7 +86,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         // Yield for group commit: entries that other tasks append meanwhile are written and applied together with these.
         self.env.runtime.let_others_go().await;
         let result = {
-            let mut finish = pin!(ranges.finish(ticket));
+            let mut finish = pin!(ranges.await_applied(ticket));
             let mut interruption = pin!(ranges.await_interruption(ticket));
             poll_fn(|context| match finish.as_mut().poll(context) {
                 Poll::Ready(result) => Poll::Ready(Some(result)),
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         self.shards.check_store();
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
         self.env.spawn(async move {
-            if let Err(error) = env.store.ranges().finish(ticket).await {
+            if let Err(error) = env.store.ranges().await_applied(ticket).await {
                 shards.fail(error);
             }
         });
@@ -159,7 +159,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let (mut owned, mut pending) = (self.lock(), Vec::with_capacity(ops.len()));
         for (index, op) in ops.iter().enumerate() {
             if owned.is_clock_ahead(op.range) {
-                // The replicas hold these writes back until their clocks have stepped back.
+                // Fall back to the replicas, which delay these writes until their clocks have stepped back.
                 return None;
             }
             if op.kind != Kind::Read && op.outcome.is_none() && owned.get(op.range).is_some() {
@@ -172,7 +172,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 // Keep the payload, because the entry may be discarded on a full storage and then retried.
                 Kind::Write if self.env.keeps_reserve() => Content::Command(op.payload.clone()),
                 Kind::Write => Content::Command(std::mem::take(&mut op.payload)),
-                Kind::AdvanceClock | Kind::Read => Content::Empty,
+                Kind::AdvanceClock | Kind::Read => Content::NoOp,
             };
             (range, content, op.is_atomic_with_next)
         });

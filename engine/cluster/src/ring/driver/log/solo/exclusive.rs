@@ -25,7 +25,11 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let store = &self.env.store;
         if let Some((mut point, ticket)) = self.log_tail(ranges) {
             let result = match ticket {
-                Some(ticket) => store.unless_unwritable(store.ranges().finish(ticket)).await,
+                Some(ticket) => {
+                    store
+                        .unless_unwritable(store.ranges().await_applied(ticket))
+                        .await
+                }
                 None => Ok(Ok(())),
             };
             if let Ok(result) = result {
@@ -34,8 +38,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 return Ok(point);
             }
         }
-        // Stuck entries were never acknowledged, so reads need not see them. If the store is healthy, retry: some range is
-        // not owned yet, or another node has joined.
+        // If the store cannot apply its entries, they were never acknowledged, so reads need not see them. If the store is
+        // healthy, retry: some range is not owned yet, or another node has joined.
         store.transient_error().ok_or(RETRY)?;
         Ok(ReadPoint::at(self.replicated.clocks.latest_time()))
     }
@@ -96,7 +100,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     async fn admit(&self, bytes: usize, point: &ReadPoint) -> Result<(), JobError> {
         let (env, store) = (&self.env, &self.env.store);
         if point.last_entries.is_none() {
-            // With a reserve, retry: the effects only remove data, and the log will soon have space for them.
+            // If the storage keeps a space reserve, retry: the effects only remove data, and the log will soon have space.
             let error = store.transient_error().filter(|_| !env.lacked_space());
             return Err(error.map_or(RETRY, JobError::from));
         }
@@ -114,7 +118,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             Box::pin(store.ranges().probe_headroom()).await;
             // Only a run that started in delete-only mode is guaranteed to have added no data.
             if !point.is_delete_only
-                || store.ranges().overdraft().is_some()
+                || store.ranges().bytes_past_headroom().is_some()
                 || store.transient_error().is_some()
             {
                 return Err(RETRY);

@@ -12,7 +12,7 @@ use trilith_store::{Runtime, Storage};
 /// The outcome of a write that the store rejected or discarded.
 pub(super) const NOT_WRITTEN: Outcome = Outcome::Rejected(Rejection::ReadOnly);
 
-/// The share of the last free space that key deletions may use. The rest is for flushing a database, and for elections.
+/// The bytes that DEL may log once the space reserve is nearly exhausted. The rest is for FLUSHDB, FLUSHALL and elections.
 const MAX_OVERDRAFT_BYTES: u64 = 16 << 10;
 
 impl Op<'_> {
@@ -31,7 +31,7 @@ impl Op<'_> {
 }
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
-    /// Probes the remaining reserve, if any of these operations will use it.
+    /// Checks how much of the space reserve is left, if any of these operations will use it.
     pub(super) async fn probe_headroom(&self, ops: &[Op<'_>]) {
         let uses_reserve = |op: &Op<'_>| op.is_write() && !op.adds_data();
         if ops.iter().any(uses_reserve) {
@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     /// Rejects the operations for which a full storage has no space.
     pub(super) fn reject_growth(&self, ops: &mut [Op<'_>]) {
-        let overdraft = self.env.store.ranges().overdraft();
+        let overdraft = self.env.store.ranges().bytes_past_headroom();
         for op in ops {
             if op.adds_data() || overdraft.is_some_and(|bytes| !op.may_overdraw(bytes)) {
                 op.outcome = Some(NOT_WRITTEN);

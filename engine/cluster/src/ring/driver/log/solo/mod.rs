@@ -82,7 +82,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
         self.env.spawn(async move {
             if let Some(ticket) = ticket
-                && let Err(error) = env.store.ranges().finish(ticket).await
+                && let Err(error) = env.store.ranges().await_applied(ticket).await
             {
                 return shards.fail(error);
             }
@@ -98,7 +98,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     }
 
     /// The number of client writes and reads that a range served while it was owned.
-    pub fn traffic(&self, range: RangeId) -> (u64, u64) {
+    pub fn request_counts(&self, range: RangeId) -> (u64, u64) {
         self.owned.atomics_of(range).map_or((0, 0), |state| {
             (state.writes.load(Relaxed), state.reads.load(Relaxed))
         })

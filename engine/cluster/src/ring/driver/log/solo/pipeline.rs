@@ -15,7 +15,7 @@ use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{Submission, Ticket};
 use trilith_redis::command::{
-    Bounds, Command, Pipeline, PipelineResult, ReadOptions, bounded_payload, put_payload,
+    ApplyParams, Command, Pipeline, PipelineResult, ReadOptions, payload_with_params, put_payload,
 };
 use trilith_store::db::Pin;
 use trilith_store::{Runtime, Storage};
@@ -47,9 +47,9 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         &self,
         commands: &[Command],
         ranges: impl Iterator<Item = RangeId>,
-        bounds: Bounds,
+        params: ApplyParams,
     ) -> Option<PipelinePlan> {
-        let (store, bounds) = (&self.env.store, Some(bounds));
+        let (store, params) = (&self.env.store, Some(params));
         let capacity = packable_bytes(&commands[0]).unwrap_or(0) * commands.len().min(64);
         let mut shared = Vec::with_capacity(capacity);
         let mut planned = Vec::with_capacity(commands.len());
@@ -63,13 +63,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 Payload::None
             } else if packable_bytes(command).is_some() {
                 let start = shared.len();
-                put_payload(&mut shared, command, bounds);
+                put_payload(&mut shared, command, params);
                 let payload = &shared[start..];
-                store.check_entry_size(command, payload, bounds).ok()?;
+                store.check_entry_size(command, payload, params).ok()?;
                 Payload::Shared(start..shared.len())
             } else {
-                let payload = bounded_payload(command, bounds);
-                store.check_entry_size(command, &payload, bounds).ok()?;
+                let payload = payload_with_params(command, params);
+                store.check_entry_size(command, &payload, params).ok()?;
                 separate_bytes += payload.len();
                 Payload::Separate(payload)
             };

@@ -27,7 +27,7 @@ fn the_keys_are_in_several_ranges() {
 
 #[test]
 fn a_single_node_accepts_cross_slot_commands() {
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     for (line, reply) in [
         ("MSETNX apple 1 banana 2", Reply::Int(1)),
         ("MSETNX cherry 1 banana 2", Reply::Int(0)),
@@ -48,7 +48,7 @@ fn a_single_node_accepts_cross_slot_commands() {
 
 #[test]
 fn a_transaction_may_contain_keyspace_commands() {
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     cluster.query(0, "MSET apple 1 banana 2 cherry 3");
     let text = "DEL apple; SET date 4; DBSIZE; FLUSHALL; SET elder 5; KEYS *; DBSIZE";
     let only_elder = Reply::Array(vec![bulk("elder")]);
@@ -68,7 +68,7 @@ fn a_transaction_may_contain_keyspace_commands() {
 
 #[test]
 fn a_multi_node_cluster_rejects_cross_slot_commands() {
-    let mut cluster = Cluster::single_node(BALANCED, 1);
+    let mut cluster = Cluster::single_node(MAJORITY, 1);
     cluster.join();
     cluster.wait_until("the second node is a member", |cluster| {
         let view = cluster.node(0).view();
@@ -87,7 +87,7 @@ fn a_multi_node_cluster_rejects_cross_slot_commands() {
 #[test]
 fn continuous_writes_do_not_starve_transactions() {
     const ROUNDS: i64 = 40;
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     for writer in 0..8 {
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
         cluster.runtime.spawn(Work::Ring, async move {
@@ -117,7 +117,7 @@ fn cross_slot_writes_are_atomic_across_a_crash() {
         (CrashMode::PowerLoss, 900),
         (CrashMode::PowerLoss, 1_350),
     ] {
-        let mut cluster = Cluster::single_node(BALANCED, 3);
+        let mut cluster = Cluster::single_node(MAJORITY, 3);
         cluster.query(0, &mset(0));
         let (node, runtime) = (cluster.node(0).clone(), cluster.runtime.clone());
         cluster.runtime.spawn(Work::Ring, async move {

@@ -193,7 +193,7 @@ fn a_stream_entry_is_delivered_to_every_reader_and_one_consumer_per_group() {
 
 #[test]
 fn a_blocked_claim_is_served_once_an_entry_is_idle_and_logs_nothing_meanwhile() {
-    let cluster = Cluster::new(4, BALANCED);
+    let cluster = Cluster::new(4, MAJORITY);
     cluster.write(&[
         "XADD s 1 f deleted",
         "XADD s 2 f v",
@@ -223,7 +223,7 @@ fn a_blocked_claim_is_served_once_an_entry_is_idle_and_logs_nothing_meanwhile() 
 
 #[test]
 fn clients_block_on_any_node_without_appending_to_the_log() {
-    let cluster = Cluster::new(4, BALANCED);
+    let cluster = Cluster::new(4, MAJORITY);
     let cross_slot = cluster.start_blocked_client(0, "BLPOP a b 0");
     assert!(cross_slot.status().starts_with("-CROSSSLOT"));
     cluster.write(&["XGROUP CREATE {k}s g $ MKSTREAM"]);
@@ -246,7 +246,7 @@ fn clients_block_on_any_node_without_appending_to_the_log() {
 
 #[test]
 fn a_cancelled_client_gets_the_element_of_an_in_flight_pop() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     let leader = cluster.leader_of(range_of_key("k"));
     let mut outcomes = Vec::new();
     for delay_ms in 0..8 {

@@ -100,7 +100,7 @@ fn a_crash_at_any_increment_leaves_the_old_or_the_new_value() {
 fn a_write_to_the_source_at_any_increment_is_not_lost() {
     // The write bypasses the hold on the key, like a write that was already in flight.
     let write = |cluster: &mut Cluster, leader: usize| {
-        let (parts, write) = (&cluster.node(leader).parts, command("ZADD from 0 late"));
+        let (parts, write) = (&cluster.node(leader).inner, command("ZADD from 0 late"));
         let written = parts.rounds.run_on(0, &write, Consistency::default());
         assert_eq!(cluster.block_on(written), Ok(Reply::Int(1)));
     };

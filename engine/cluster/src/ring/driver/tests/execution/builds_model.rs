@@ -117,7 +117,7 @@ fn run_model_test(mut cluster: Cluster, seed: u64) {
     let expected = read_all_keys(|read| model.apply(&read));
     cluster.sleep_ms(2_000);
     assert_eq!(read_all_keys(|read| cluster.execute(index, read)), expected);
-    let mut loaded = restore::testing::load_newest(storage.survivor(CrashMode::ProcessKilled));
+    let mut loaded = restore::testing::load_newest(storage.after_crash(CrashMode::ProcessKilled));
     assert_eq!(read_all_keys(|read| loaded.apply(&read)), expected);
     for (_, key) in model.keyspace.keys().into_keys() {
         let deleted = cluster.execute(index, Command::Del(vec![key]));
@@ -142,7 +142,7 @@ pub(crate) fn restore_command(key: &str, payload: bytes::Bytes) -> Command {
 
 #[test]
 fn a_single_node_and_its_aof_agree_with_the_model() {
-    run_model_test(Cluster::single_node(BALANCED, 1), 1);
+    run_model_test(Cluster::single_node(MAJORITY, 1), 1);
 }
 
 #[test]

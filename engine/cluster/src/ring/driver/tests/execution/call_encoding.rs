@@ -29,7 +29,7 @@ impl Capture {
         cluster.network.set_tap(move |packet| {
             let payload_of = |message: &PeerMessage| match message {
                 PeerMessage::Response {
-                    outcome: Outcome::Returned(result),
+                    outcome: Outcome::CallResult(result),
                     ..
                 } => Some(result.clone()),
                 message => message.forwarded().map(|call| call.payload.clone()),
@@ -50,7 +50,7 @@ impl Capture {
         self.payloads.lock().drain(..).map(Vec::from).collect()
     }
 
-    /// Encodes `Returned::Executed` for one script: the replies, the node, the script's empty output, and `is_slow`.
+    /// Encodes `JobResult::Executed` for one script: the replies, the node, the script's empty output, and `is_slow`.
     fn encode_result(&self, replies: &[u8]) -> Vec<u8> {
         [&[0], replies, &self.leader_id, &[1, 0], &[0]].concat()
     }
@@ -71,7 +71,7 @@ const ONE_REPLY: &[u8] = &[1, 2, 2];
 /// The encoding of the default W, R, `weak`, `accepts_streaming` and author.
 const DEFAULT_OPTIONS: &[u8] = &[0; 5];
 
-/// Encodes `Procedure::Run` with one `Exported::Script`.
+/// Encodes `Procedure::Run` with one `ExportedCommand::Script`.
 fn encode_script_call(text: &str, options: &[u8], is_slow: bool) -> Vec<u8> {
     let head = [0, 1, 0, text.len() as u8];
     [&head, text.as_bytes(), options, &[is_slow.into()]].concat()
@@ -100,7 +100,7 @@ fn a_request_for_code_keeps_its_encoding() {
     capture.cluster.eval(capture.follower, "INCR uncached");
     let expected = [
         encode_script_call("", DEFAULT_OPTIONS, false),
-        // `Returned::NeedsCode`.
+        // `JobResult::NeedsCode`.
         vec![1],
         encode_script_call("INCR uncached", DEFAULT_OPTIONS, false),
         capture.encode_result(ONE_REPLY),
@@ -114,7 +114,7 @@ fn a_slow_script_keeps_its_encoding() {
     capture.cluster.eval(capture.follower, "SLOW; INCR n");
     let expected = [
         encode_script_call("SLOW; INCR n", DEFAULT_OPTIONS, false),
-        // `Returned::Executed` without replies and outputs.
+        // `JobResult::Executed` without replies and outputs.
         [&[0, 0], &capture.leader_id[..], &[0, 1]].concat(),
         encode_script_call("SLOW; INCR n", DEFAULT_OPTIONS, true),
         capture.encode_result(ONE_REPLY),
@@ -144,7 +144,7 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
         Transaction::new(watch.keys, commands).with_registrations(vec![watch.registration]);
     cluster.execute(follower, Command::Exec(transaction.into()));
     let call = [
-        // `Procedure::Run` with one `Exported::Command`.
+        // `Procedure::Run` with one `ExportedCommand::Command`.
         &[0, 1, 1, encoded.len() as u8][..],
         &encoded,
         // One script at position 1, and one registration.

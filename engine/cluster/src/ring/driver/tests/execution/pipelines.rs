@@ -22,7 +22,7 @@ fn count_appends(cluster: &Cluster, pairs: usize, consistency: Consistency) -> u
 #[test]
 fn reads_are_piggybacked_on_preceding_writes() {
     for nodes in [1, 3] {
-        let cluster = Cluster::new(nodes, BALANCED);
+        let cluster = Cluster::new(nodes, MAJORITY);
         cluster.sleep_ms(500);
         let appends = count_appends(&cluster, 20, Consistency::default());
         assert_eq!(appends, 1, "{nodes} nodes");
@@ -31,7 +31,7 @@ fn reads_are_piggybacked_on_preceding_writes() {
 
 #[test]
 fn a_read_whose_quorum_exceeds_the_commit_quorum_is_not_piggybacked() {
-    for (quorum, r) in [(BALANCED, 3), ((3, 1, 1), 2)] {
+    for (quorum, r) in [(MAJORITY, 3), ((3, 1, 1), 2)] {
         let consistency = Consistency {
             r,
             ..Consistency::default()
@@ -44,7 +44,7 @@ fn a_read_whose_quorum_exceeds_the_commit_quorum_is_not_piggybacked() {
 #[test]
 fn an_uncached_or_long_read_sees_the_state_at_its_pipeline_position() {
     for nodes in [1, 3] {
-        let mut cluster = Cluster::new(nodes, BALANCED);
+        let mut cluster = Cluster::new(nodes, MAJORITY);
         let push = format!("RPUSH {{a}}long{}", " element".repeat(20_000));
         cluster.run(0, &["SET {a}cold before", &push]);
         (0..nodes).for_each(|index| cluster.flush(index));
@@ -73,7 +73,7 @@ fn an_uncached_or_long_read_sees_the_state_at_its_pipeline_position() {
 
 #[test]
 fn large_reads_between_writes_wait_for_reply_buffer_capacity() {
-    let cluster = Cluster::new(1, BALANCED);
+    let cluster = Cluster::new(1, MAJORITY);
     cluster.query(0, "SETRANGE large 499999 x");
     let pair = |n| [&format!("SETRANGE large 0 {n:02}"), "GET large"].map(command);
     let mut batch: CommandBatch = (0..30).flat_map(pair).collect();
@@ -92,7 +92,7 @@ fn large_reads_between_writes_wait_for_reply_buffer_capacity() {
 
 #[test]
 fn only_a_few_large_reads_are_piggybacked_on_one_write() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     cluster.sleep_ms(500);
     let leader = cluster.leader_of(range_of_key("a"));
     cluster.query(leader, "SETRANGE {a}large 299999 x");
@@ -109,7 +109,7 @@ fn only_a_few_large_reads_are_piggybacked_on_one_write() {
 
 #[test]
 fn expiry_observed_by_a_pipeline_advances_the_log_time() {
-    let cluster = Cluster::new(1, BALANCED);
+    let cluster = Cluster::new(1, MAJORITY);
     cluster.node(0).set_active_expiry(false);
     cluster.query(0, "SET brief v PX 20");
     let ranges = cluster.node(0).store().ranges();
@@ -124,7 +124,7 @@ fn expiry_observed_by_a_pipeline_advances_the_log_time() {
 
 #[test]
 fn transactions_over_several_slots_share_a_batch() {
-    let cluster = Cluster::new(1, BALANCED);
+    let cluster = Cluster::new(1, MAJORITY);
     cluster.sleep_ms(500);
     let appends = || cluster.node(0).stats().appends;
     let text = "INCR apple; LPUSH apple wrong; INCR banana";

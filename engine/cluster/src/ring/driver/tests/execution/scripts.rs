@@ -28,10 +28,10 @@ fn are_consecutive(replies: &[Reply]) -> bool {
 #[test]
 fn scripts_and_writes_from_all_nodes_are_serialised() {
     for (mode, nodes, quorum) in [
-        (Mode::Standalone, 3, BALANCED),
+        (Mode::Standalone, 3, MAJORITY),
         (Mode::Standalone, 4, (3, 3, 1)),
         (Mode::Standalone, 3, (3, 1, 1)),
-        (Mode::Cluster, 4, BALANCED),
+        (Mode::Cluster, 4, MAJORITY),
         (Mode::Cluster, 2, (1, 1, 1)),
     ] {
         let replies = increment_concurrently(&Cluster::in_mode(mode, nodes, quorum));
@@ -50,7 +50,7 @@ fn a_write_gate_that_does_not_drain_the_log_loses_updates() {
 fn a_follower_with_a_slow_clock_grants_a_lock_once() {
     let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
-    cluster.machines[follower].process.skew_wall(-60_000);
+    cluster.machines[follower].process.step_wall_clock(-60_000);
     assert_eq!(cluster.eval(follower, "SET lock a NX PX 5000"), Reply::OK);
     assert_eq!(cluster.query(leader, "SET lock b NX PX 5000"), Reply::Null);
     cluster.sleep_ms(5_100);

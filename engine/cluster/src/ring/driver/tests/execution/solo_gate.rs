@@ -15,7 +15,7 @@ impl Cluster {
     pub(crate) fn add_disk_latency(&self, index: usize) {
         let (machine, count) = (&self.machines[index], AtomicU64::new(0));
         let process = machine.process.clone();
-        machine.storage.set_pace(move |_| {
+        machine.storage.set_latency(move |_| {
             let latency = Duration::from_micros(200 + count.fetch_add(1, Relaxed) % 7 * 50);
             let process = process.clone();
             async move { process.sleep(latency).await }
@@ -31,7 +31,7 @@ impl Cluster {
 
 /// Asserts that one client sending `observed` and many clients sending `flood` do not starve each other.
 fn assert_fair(mode: Mode, flood: &str, observed: &str) {
-    let cluster = Cluster::single_node_in(mode, BALANCED, 2);
+    let cluster = Cluster::single_node_in(mode, MAJORITY, 2);
     cluster.sleep_ms(500);
     cluster.add_disk_latency(0);
     let (completed, should_stop) = (Arc::<AtomicU64>::default(), Arc::<AtomicBool>::default());

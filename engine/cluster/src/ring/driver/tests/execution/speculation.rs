@@ -50,7 +50,7 @@ fn a_slow_read_only_script_does_not_block_writes() {
 
 /// Returns a single node's reply to a request that waits for `{n}cold` while another client sends `write`.
 fn run_with_concurrent_write(mode: Mode, text: &str, write: &str) -> Reply {
-    let mut cluster = Cluster::in_mode(mode, 1, BALANCED);
+    let mut cluster = Cluster::in_mode(mode, 1, MAJORITY);
     cluster.store_cold_key(0);
     cluster.query(0, "SET n 012");
 
@@ -87,7 +87,7 @@ fn dbsize_in_a_script_is_consistent_with_its_reads() {
 
 #[test]
 fn a_single_node_does_not_split_a_read_whose_quorum_it_lacks() {
-    let cluster = Cluster::new(1, BALANCED);
+    let cluster = Cluster::new(1, MAJORITY);
     for (w, r) in [(2, 0), (0, 2)] {
         let consistency = Consistency {
             w,

@@ -28,7 +28,7 @@ fn a_key_that_was_changed_and_restored_aborts_a_transaction_at_any_node() {
         (Mode::Standalone, 1),
         (Mode::Standalone, 3),
     ] {
-        let cluster = Cluster::in_mode(mode, nodes, BALANCED);
+        let cluster = Cluster::in_mode(mode, nodes, MAJORITY);
         for (index, line) in (0..nodes).flat_map(|index| [(index, "DEL k"), (index, "EXISTS k")]) {
             let other = (index + 1) % nodes;
             let watch = cluster.watch(index, "k");
@@ -103,7 +103,7 @@ fn expiry_aborts_a_transaction_only_if_the_key_was_alive_at_watch() {
         (Mode::Cluster, 3),
         (Mode::Standalone, 3),
     ] {
-        let cluster = Cluster::in_mode(mode, nodes, BALANCED);
+        let cluster = Cluster::in_mode(mode, nodes, MAJORITY);
         for index in 0..nodes {
             cluster.set_active_expiry(false);
             cluster.query(index, "SET k 1 PX 1000");

@@ -56,7 +56,7 @@ impl Cluster {
 
 /// Sends a write to a paused node, disconnects, and writes through another node. Returns the values after the node resumes.
 fn values_after_pauses(mode: Mode, mutation: Option<Mutation>) -> Vec<Reply> {
-    let cluster = Cluster::ready(mode, 3, mutation);
+    let cluster = Cluster::start_ready(mode, 3, mutation);
     let mut values = Vec::new();
     for (role, variant) in [(1, 0), (1, 1), (1, 2), (0, 0), (0, 2)] {
         let (paused, other) = (cluster.roles()[role], cluster.roles()[2]);
@@ -83,7 +83,7 @@ fn a_resumed_node_drops_the_writes_of_disconnected_clients() {
 
 #[test]
 fn a_node_paused_before_its_first_tick_drops_the_writes_of_disconnected_clients() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
     cluster.restart(follower);
     cluster.machines[follower].process.pause();
@@ -97,7 +97,7 @@ fn a_node_paused_before_its_first_tick_drops_the_writes_of_disconnected_clients(
 
 #[test]
 fn a_resumed_node_serves_clients_that_are_still_connected() {
-    let cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     for role in [1, 0] {
         let paused = cluster.roles()[role];
         let writes = cluster.late_writes(paused);
@@ -116,7 +116,7 @@ fn a_resumed_node_serves_clients_that_are_still_connected() {
 
 #[test]
 fn a_healthy_node_serves_a_half_closed_connection() {
-    let cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     for index in 0..3 {
         let (connection, replies) = cluster.connect(index, command("SET n v"));
         connection.is_closed.store(true, SeqCst);
@@ -127,7 +127,7 @@ fn a_healthy_node_serves_a_half_closed_connection() {
 
 #[test]
 fn a_write_waiting_for_a_leader_is_dropped_if_its_client_disconnects() {
-    let cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
     cluster.isolate(follower);
     cluster.await_condition(follower, Condition::NoMajority);
@@ -143,7 +143,7 @@ fn a_write_waiting_for_a_leader_is_dropped_if_its_client_disconnects() {
 
 /// Delays a follower's packets to the leader until its client has received an error and written again. Returns the value.
 fn value_after_delay(mode: Mode, variant: usize, mutation: Option<Mutation>) -> Reply {
-    let cluster = Cluster::ready(mode, 3, mutation);
+    let cluster = Cluster::start_ready(mode, 3, mutation);
     let [leader, follower, _] = cluster.roles();
     let (from, to) = (cluster.node(follower).id(), cluster.node(leader).id());
     let delayed = Arc::<Mutex<Vec<Packet>>>::default();

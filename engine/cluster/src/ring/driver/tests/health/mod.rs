@@ -2,7 +2,7 @@
 
 mod late_writes;
 mod probation;
-mod reach;
+mod reachability;
 mod replacement;
 mod stalls;
 
@@ -20,8 +20,8 @@ const KEY: &str = "n";
 
 impl Cluster {
     /// Starts a cluster with an optional protocol mutation, and waits until all nodes are ready.
-    fn ready(mode: Mode, nodes: usize, mutation: Option<Mutation>) -> Self {
-        let mut cluster = Self::in_mode(mode, nodes, BALANCED);
+    fn start_ready(mode: Mode, nodes: usize, mutation: Option<Mutation>) -> Self {
+        let mut cluster = Self::in_mode(mode, nodes, MAJORITY);
         if mutation.is_some() {
             cluster.restart_with_mutation(mutation);
         }

@@ -4,7 +4,7 @@ use super::*;
 
 /// Stops the preferred leader four times. Returns the delay until it leads again each time, in whole periods of 5 s.
 fn probation_periods(mutation: Option<Mutation>, stop: impl Fn(&mut Cluster, usize)) -> [u64; 4] {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [preferred, ..] = cluster.roles();
     if mutation.is_some() {
         cluster.mutation = mutation;
@@ -45,7 +45,7 @@ fn graceful_shutdowns_cause_no_probation() {
 
 #[test]
 fn a_node_on_probation_takes_over_if_no_other_can() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [preferred, follower, _] = cluster.roles();
     for _ in 0..6 {
         cluster.kill(preferred);

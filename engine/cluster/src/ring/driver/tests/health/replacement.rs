@@ -26,7 +26,7 @@ impl Cluster {
 
 /// Replaces each node as soon as the previous one is ready, as an orchestrator would. Returns whether writes continue.
 fn survives_replacing_all(mode: Mode, mutation: Option<Mutation>) -> bool {
-    let mut cluster = Cluster::ready(mode, 3, mutation);
+    let mut cluster = Cluster::start_ready(mode, 3, mutation);
     cluster.replaces_members = true;
     assert_eq!(cluster.query(0, "SET kept v"), Reply::OK);
     let survives = (0..3).all(|index| {
@@ -50,7 +50,7 @@ fn all_nodes_can_be_replaced_in_turn_by_waiting_for_readiness() {
 
 /// Returns the condition of an empty node at a dead member's address, with automatic replacement disabled.
 fn condition_of_new_node(mutation: Option<Mutation>) -> Condition {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, mutation);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, mutation);
     let dead = cluster.wipe(2);
     cluster.sleep_ms(30_000);
     let diagnosis = cluster.node(2).check_health();
@@ -73,9 +73,9 @@ fn a_new_node_is_not_ready_while_its_predecessor_is_a_voter() {
 
 #[test]
 fn a_new_node_is_not_ready_while_an_earlier_predecessor_is_a_voter() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     cluster.replaces_members = true;
-    let rebalancing = cluster.map(0).moving;
+    let rebalancing = cluster.map(0).rebalancing;
     let paused = MoveSettings {
         paused: true,
         ..rebalancing
@@ -99,7 +99,7 @@ fn a_new_node_is_not_ready_while_an_earlier_predecessor_is_a_voter() {
 
 #[test]
 fn a_replacement_needs_ten_seconds_of_unreachability_and_a_majority() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     cluster.replaces_members = true;
     let dead = cluster.wipe(2);
     cluster.sleep_ms(9_000);
@@ -115,7 +115,7 @@ fn a_replacement_needs_ten_seconds_of_unreachability_and_a_majority() {
 
 #[test]
 fn a_new_node_is_not_ready_while_its_predecessor_votes_in_a_leaderless_meta_range() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     cluster.replaces_members = true;
     cluster.wipe(2);
     let new_id = cluster.node(2).id();
@@ -136,7 +136,7 @@ fn a_new_node_is_not_ready_while_its_predecessor_votes_in_a_leaderless_meta_rang
 
 #[test]
 fn a_replaced_node_is_not_admitted_again() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     cluster.replaces_members = true;
     let claim = cluster.node(2).claim();
     let dead = cluster.wipe(2);
@@ -149,13 +149,13 @@ fn a_replaced_node_is_not_admitted_again() {
 
 #[test]
 fn a_node_that_was_replaced_while_paused_stops() {
-    let cluster = Cluster::ready(Mode::Standalone, 4, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 4, None);
     cluster.propose(Proposal::ReplaceAfter(10_000));
     cluster.machines[3].process.pause();
     cluster.sleep_ms(20_000);
     cluster.machines[3].process.resume();
     cluster.wait_until("the node is expelled", |cluster| {
-        cluster.node(3).expulsion() == Some(&Verdict::Replaced)
+        cluster.node(3).fatal_verdict() == Some(&Verdict::Replaced)
     });
     (0..3).for_each(|index| assert_eq!(cluster.condition(index), Condition::Ready));
 }
@@ -163,7 +163,7 @@ fn a_node_that_was_replaced_while_paused_stops() {
 #[test]
 fn a_cluster_of_four_heals_and_survives_a_second_failure() {
     for mode in MODES {
-        let mut cluster = Cluster::ready(mode, 4, None);
+        let mut cluster = Cluster::start_ready(mode, 4, None);
         cluster.propose(Proposal::ReplaceAfter(20_000));
         assert_eq!(cluster.query(0, "SET kept v"), Reply::OK);
         let first = cluster.leader_of(cluster.test_key_range());
@@ -188,7 +188,7 @@ fn a_cluster_of_four_heals_and_survives_a_second_failure() {
 
 /// Kills two of six nodes, and returns the number of members 40 s later.
 fn members_after_two_failures(mutation: Option<Mutation>) -> usize {
-    let mut cluster = Cluster::ready(Mode::Standalone, 6, mutation);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 6, mutation);
     cluster.propose(Proposal::ReplaceAfter(10_000));
     let is_learner = |index: &usize| {
         let voters = cluster.range(*index, 0).unwrap().voters;
@@ -215,7 +215,7 @@ fn no_member_is_replaced_while_a_second_one_is_missing() {
 
 #[test]
 fn a_member_that_some_node_reaches_is_not_replaced() {
-    let cluster = Cluster::ready(Mode::Standalone, 4, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 4, None);
     cluster.propose(Proposal::ReplaceAfter(10_000));
     let meta_leader = cluster.leader_of(META);
     let suspect = (meta_leader + 1) % 4;

@@ -6,14 +6,14 @@ use trilith_store::storage::faulty::OpKind;
 const STALL_TIMEOUT_MS: u64 = 5_000;
 
 impl Cluster {
-    fn led_ranges(&self, index: usize) -> usize {
+    fn led_range_count(&self, index: usize) -> usize {
         self.node(index).view().progress.led
     }
 }
 
 /// Stalls the leader's disk reads while its WAL keeps working. Returns whether another node runs a script within 10 s.
 fn survives_hung_reads(mode: Mode, mutation: Option<Mutation>) -> bool {
-    let mut cluster = Cluster::ready(mode, 3, mutation);
+    let mut cluster = Cluster::start_ready(mode, 3, mutation);
     cluster.store_cold_key(0);
     cluster.await_all_ready();
     cluster.sleep_ms(3_000);
@@ -43,14 +43,14 @@ fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
     let triggers = [When::kind(OpKind::SettleSynced), When::any()];
     let cases = MODES.map(|mode| triggers.clone().map(|trigger| (mode, trigger)));
     for (mode, trigger) in cases.into_iter().flatten() {
-        let cluster = Cluster::ready(mode, 3, None);
+        let cluster = Cluster::start_ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
         cluster.hang_disk(leader, trigger);
         cluster.client(leader, vec![vec![command("SET n first")]]);
         cluster.await_condition(leader, Condition::Stalled);
         assert!(cluster.writes_within(follower, 4_000), "{mode:?}");
         cluster.wait_until("the stalled node leads no range", |_| {
-            cluster.led_ranges(leader) == 0
+            cluster.led_range_count(leader) == 0
         });
         assert_eq!(cluster.condition(follower), Condition::Ready);
 
@@ -65,7 +65,7 @@ fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
 
 #[test]
 fn a_follower_whose_disk_hangs_is_not_ready_and_disturbs_no_leader() {
-    let cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [leader, follower, other] = cluster.roles();
     let term = || cluster.range(leader, 0).unwrap().term;
     let before = term();
@@ -84,7 +84,7 @@ fn a_follower_whose_disk_hangs_is_not_ready_and_disturbs_no_leader() {
 
 #[test]
 fn a_leader_keeps_leading_if_every_disk_has_stalled() {
-    let cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [leader, follower, _] = cluster.roles();
     (0..3).for_each(|index| cluster.hang_disk(index, When::kind(OpKind::SettleSynced)));
     assert_eq!(cluster.query(follower, "SET n v"), Reply::OK);
@@ -98,7 +98,7 @@ fn a_leader_keeps_leading_if_every_disk_has_stalled() {
 
 #[test]
 fn a_single_node_reports_a_stall_and_completes_its_writes_afterwards() {
-    let cluster = Cluster::ready(Mode::Standalone, 1, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
     let replies = cluster.client(0, vec![vec![command("SET n v")]]);
     cluster.sleep_ms(STALL_TIMEOUT_MS - 500);
@@ -114,7 +114,7 @@ fn a_single_node_reports_a_stall_and_completes_its_writes_afterwards() {
 #[test]
 fn slow_fsyncs_cause_no_leader_change() {
     for mode in MODES {
-        let cluster = Cluster::ready(mode, 3, None);
+        let cluster = Cluster::start_ready(mode, 3, None);
         let [leader, follower, _] = cluster.roles();
         let range = cluster.test_key_range();
         let term = || cluster.range(follower, range).unwrap().term;
@@ -135,7 +135,7 @@ fn slow_fsyncs_cause_no_leader_change() {
 
 #[test]
 fn a_process_pause_is_not_reported_as_a_disk_stall() {
-    let cluster = Cluster::ready(Mode::Standalone, 1, None);
+    let cluster = Cluster::start_ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
     cluster.client(0, vec![vec![command("SET n v")]]);
     cluster.sleep_ms(500);
@@ -148,7 +148,7 @@ fn a_process_pause_is_not_reported_as_a_disk_stall() {
 
 #[test]
 fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_created() {
-    let mut cluster = Cluster::ready(Mode::Standalone, 3, None);
+    let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     let [_, successor, _] = cluster.roles();
     cluster.join();
     cluster.hang_disk(3, When::any());
@@ -171,7 +171,7 @@ fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_creat
     });
     // The disk responds after the replica has moved to the new term, but before the resulting effects are executed.
     let packets = std::mem::take(&mut *delayed.lock());
-    (packets.into_iter()).for_each(|packet| cluster.node(3).parts.receive(packet));
+    (packets.into_iter()).for_each(|packet| cluster.node(3).inner.receive(packet));
     cluster.release_disk(3);
     cluster.runtime.run_until_idle();
 

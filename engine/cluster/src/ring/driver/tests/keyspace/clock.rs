@@ -8,7 +8,7 @@ const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 impl Cluster {
     pub(super) fn step_clocks(&self, nodes: impl IntoIterator<Item = usize>, delta_ms: i64) {
         for index in nodes {
-            self.machines[index].process.skew_wall(delta_ms);
+            self.machines[index].process.step_wall_clock(delta_ms);
         }
     }
 
@@ -16,9 +16,9 @@ impl Cluster {
     fn restart_skewed(&mut self, index: usize, skew_ms: i64) {
         self.kill(index);
         let machine = &mut self.machines[index];
-        machine.storage = machine.storage.survivor(CrashMode::ProcessKilled);
-        let process = self.runtime.process();
-        process.skew_wall(skew_ms);
+        machine.storage = machine.storage.after_crash(CrashMode::ProcessKilled);
+        let process = self.runtime.new_process();
+        process.step_wall_clock(skew_ms);
         let contacts = Vec::new();
         self.boot_in(process, index, StartMode::Join { contacts });
     }
@@ -65,7 +65,7 @@ impl Cluster {
 
 #[test]
 fn a_single_node_follows_clock_steps_immediately_and_keeps_new_keys_across_a_restart() {
-    let mut cluster = Cluster::single_node(BALANCED, 2);
+    let mut cluster = Cluster::single_node(MAJORITY, 2);
     let mut offset_ms = 0;
     for delta_ms in [HOUR_MS, -2 * HOUR_MS, 10 * YEAR_MS, -20 * YEAR_MS, -60_000] {
         cluster.sleep_ms(100);
@@ -82,7 +82,7 @@ fn a_single_node_follows_clock_steps_immediately_and_keeps_new_keys_across_a_res
 
 #[test]
 fn a_backward_clock_step_during_downtime_takes_effect_before_the_first_write() {
-    let mut cluster = Cluster::single_node(BALANCED, 2);
+    let mut cluster = Cluster::single_node(MAJORITY, 2);
     cluster.assert_consistent_clock(0);
     cluster.restart_skewed(0, -YEAR_MS);
     cluster.assert_consistent_clock(-YEAR_MS);
@@ -92,7 +92,7 @@ fn a_backward_clock_step_during_downtime_takes_effect_before_the_first_write() {
 /// entries. One of the ranges last served a read at the skewed time.
 #[test]
 fn idle_ranges_follow_a_backward_clock_step() {
-    for cluster in [Cluster::single_node(BALANCED, 2), Cluster::new(3, BALANCED)] {
+    for cluster in [Cluster::single_node(MAJORITY, 2), Cluster::new(3, MAJORITY)] {
         let all = 0..cluster.machines.len();
         cluster.sleep_ms(100);
         cluster.step_clocks(all.clone(), HOUR_MS);
@@ -105,7 +105,7 @@ fn idle_ranges_follow_a_backward_clock_step() {
 
 #[test]
 fn a_backward_clock_step_does_not_resurrect_expired_keys() {
-    for mut cluster in [Cluster::single_node(BALANCED, 2), Cluster::new(3, BALANCED)] {
+    for mut cluster in [Cluster::single_node(MAJORITY, 2), Cluster::new(3, MAJORITY)] {
         let all = 0..cluster.machines.len();
         cluster.set_active_expiry(false);
         // More keys than a single entry can remove.
@@ -133,7 +133,7 @@ fn a_backward_clock_step_does_not_resurrect_expired_keys() {
 /// already passed on its way to the later key.
 #[test]
 fn an_expired_key_whose_ttl_was_renewed_is_not_resurrected() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     cluster.node(0).set_active_expiry(false);
     let writes = [
         "SET {a}renewed x EX 30",
@@ -159,7 +159,7 @@ fn expiry_observed_by_a_read_survives_a_restart_with_an_earlier_clock() {
         |cluster| cluster.eval(0, "HEXISTS hash field"),
     ];
     for (number, read) in reads.into_iter().enumerate() {
-        let mut cluster = Cluster::single_node(BALANCED, 2);
+        let mut cluster = Cluster::single_node(MAJORITY, 2);
         cluster.sleep_ms(100);
         cluster.node(0).set_active_expiry(false);
         let writes = [
@@ -179,7 +179,7 @@ fn expiry_observed_by_a_read_survives_a_restart_with_an_earlier_clock() {
 
 #[test]
 fn a_cluster_follows_the_clock_steps_of_a_majority() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     let mut offset_ms = 0;
     for delta_ms in [HOUR_MS, -YEAR_MS] {
         offset_ms += delta_ms;
@@ -198,7 +198,7 @@ fn a_cluster_follows_the_clock_steps_of_a_majority() {
 
 #[test]
 fn one_skewed_clock_does_not_affect_expiry() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     cluster.query(0, "SET {lock}old x EX 600");
     let range = range_of_key("lock");
     for delta_ms in [YEAR_MS, -HOUR_MS] {
@@ -226,7 +226,7 @@ fn one_skewed_clock_does_not_affect_expiry() {
 
 #[test]
 fn resumed_sweeps_miss_no_key() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     // Keys that are written later expire sooner.
     for ttl_ms in [1_500, 700, 100] {
         let set = |n| format!("SET {{a}}{ttl_ms}:{n} x PX {}", ttl_ms + n % 2 * 300);
@@ -239,12 +239,12 @@ fn resumed_sweeps_miss_no_key() {
 
 #[test]
 fn the_clock_for_archiving_libraries_follows_a_backward_step() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     for delta_ms in [YEAR_MS, -YEAR_MS] {
         cluster.step_clocks([0], delta_ms);
         cluster.sleep_ms(3_000);
     }
-    let time_ms = cluster.node(0).parts.logs.clocks.data_time();
+    let time_ms = cluster.node(0).inner.logs.clocks.data_time();
     assert!(time_ms.abs_diff(cluster.runtime.wall_ms()) < 1_000);
 }
 
@@ -255,7 +255,9 @@ fn a_leader_reports_followers_too_skewed_to_take_over() {
     let node = cluster.node(leader);
     let skewed = || node.inspect(0, replica::Replica::skewed_followers);
     assert_eq!(skewed(), Some(vec![]));
-    cluster.machines[follower].process.skew_wall(3_600_000);
+    cluster.machines[follower]
+        .process
+        .step_wall_clock(3_600_000);
     cluster.sleep_ms(500);
     assert_eq!(skewed(), Some(vec![cluster.node(follower).id()]));
 }

@@ -141,7 +141,7 @@ fn deadlines_in_the_past_count_as_in_redis() {
     let script = "SET b v; SET b v PXAT 1; HSETEX h PXAT 1 FIELDS 2 f v g v";
     cluster.eval(0, script);
     let commands = cluster.node(0).store().commands();
-    assert_eq!((commands.expired(), commands.expired_fields()), (2, 2));
+    assert_eq!((commands.expired_keys(), commands.expired_fields()), (2, 2));
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Cluster {
 
 #[test]
 fn the_incrementally_tracked_size_matches_a_full_measurement() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.use_tiny_limits();
     cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
     for line in [
@@ -69,7 +69,7 @@ fn the_incrementally_tracked_size_matches_a_full_measurement() {
 #[test]
 fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
     for policy in &EvictionPolicy::ALL[1..] {
-        let cluster = Cluster::single_node(BALANCED, 1);
+        let cluster = Cluster::single_node(MAJORITY, 1);
         cluster.run_each(0..300, "SET plain# $");
         cluster.run_each(1000..2500, "SET volatile# $ EX #");
         cluster.limit_data(0, *policy);
@@ -77,7 +77,7 @@ fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
         cluster.limit_data(LIMIT_BYTES, *policy);
         cluster.assert_at_limit(LIMIT_BYTES);
         let commands = cluster.node(0).store().commands();
-        assert_eq!(commands.keys() + commands.evicted(), 1800);
+        assert_eq!(commands.keys() + commands.evicted_keys(), 1800);
         assert_eq!(
             cluster.count_existing(0..300, "plain#") == 300,
             policy.name().starts_with("volatile")
@@ -91,7 +91,7 @@ fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
 
 #[test]
 fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..1000, "SET # $");
     for policy in [EvictionPolicy::VolatileLru, EvictionPolicy::NoEviction] {
         cluster.limit_data(LIMIT_BYTES, policy);
@@ -143,7 +143,7 @@ fn keys_read_once_outlast_older_unread_keys() {
             cluster.run_each(first..first + 50, &set);
             cluster.sleep_ms(50);
         }
-        assert!(cluster.node(0).store().commands().evicted() > 600);
+        assert!(cluster.node(0).store().commands().evicted_keys() > 600);
         assert_eq!(cluster.count_existing(1..140, "key#0"), 139, "{units}");
         assert_eq!(cluster.count_existing(1..140, "key#"), 139, "{units}");
         assert_eq!(cluster.count_existing(2000..2800, "key#"), 800, "{units}");
@@ -180,7 +180,7 @@ fn a_few_large_keys_are_not_evicted_as_if_they_were_small() {
 
 #[test]
 fn leaders_share_the_evictions_and_replicas_agree() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     cluster.run_each(0..2500, "SET # $");
     cluster.limit_data(LIMIT_BYTES, EvictionPolicy::AllKeysRandom);
     cluster.assert_at_limit(LIMIT_BYTES);
@@ -201,7 +201,7 @@ fn leaders_share_the_evictions_and_replicas_agree() {
 
 #[test]
 fn large_keys_in_many_ranges_are_evicted_one_by_one() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..50, &format!("SET large# {} EX 999", "$".repeat(200)));
     cluster.run_each(0..2000, "SET small# v EX 9999");
     cluster.limit_data(1_050_000, EvictionPolicy::VolatileTtl);
@@ -210,7 +210,7 @@ fn large_keys_in_many_ranges_are_evicted_one_by_one() {
 
 #[test]
 fn a_single_volatile_key_does_not_make_a_full_node_accept_writes() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..1000, "SET # $");
     cluster.limit_data(LIMIT_BYTES, EvictionPolicy::VolatileLru);
     cluster.query(0, "EXPIRE 1 999");

@@ -121,7 +121,8 @@ fn packed_and_large_hashes_and_their_aof_agree_with_a_model() {
         }
         cluster.sleep_ms(2_000);
         let storage = &cluster.machines[0].storage;
-        let mut loaded = restore::testing::load_newest(storage.survivor(CrashMode::ProcessKilled));
+        let mut loaded =
+            restore::testing::load_newest(storage.after_crash(CrashMode::ProcessKilled));
         assert_matches(&model, |line| loaded.run(line));
         cluster.query(0, "DEL h");
         assert_eq!(cluster.count_chunked_values(0), 0);

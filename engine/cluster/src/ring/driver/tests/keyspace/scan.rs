@@ -27,7 +27,7 @@ fn scan_all(cluster: &Cluster, max_calls: usize, on_page: impl Fn(&[String])) ->
 }
 
 fn populated_cluster(keys: &BTreeSet<String>) -> Cluster {
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     for key in keys {
         let reply = cluster.query_with_retry(0, &format!("SET {key} x"));
         assert_eq!(reply, Reply::OK);
@@ -54,7 +54,7 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
     let keys = long.chain(short).collect();
     let cluster = populated_cluster(&keys);
     let found = scan_all(&cluster, 20, |page| {
-        *cluster.node(0).parts.dispatcher.keyspace.cursors.lock() = Cursors::default();
+        *cluster.node(0).inner.dispatcher.keyspace.cursors.lock() = Cursors::default();
         // Deleting returned keys must not shift the position.
         if let Some(key) = page.first() {
             cluster.query(0, &format!("DEL {key}"));
@@ -65,7 +65,7 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
 
 #[test]
 fn a_new_leader_applies_its_log_before_it_scans() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     let range = range_of_key("k");
     let old_leader = cluster.leader_of(range);
     assert_eq!(cluster.query(old_leader, "SET k v"), Reply::OK);

@@ -27,7 +27,7 @@ fn backup_error(cluster: &Cluster, index: usize, range: u32) -> Option<ErrorKind
 
 #[test]
 fn a_backup_from_any_replica_has_all_acknowledged_writes() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     for n in 0..60 {
         let key = format!("key{}", n % 20);
         let value = n.to_string();
@@ -41,9 +41,9 @@ fn a_backup_from_any_replica_has_all_acknowledged_writes() {
 
 #[test]
 fn a_single_node_backup_keeps_its_ranges_owned() {
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     let range = range_of_key("key");
-    let is_owned = |cluster: &Cluster| cluster.node(0).parts.logs.solo.owns(range);
+    let is_owned = |cluster: &Cluster| cluster.node(0).inner.logs.solo.owns(range);
     cluster.wait_until("the range is owned exclusively", is_owned);
     for n in 0..50 {
         let value = n.to_string();
@@ -56,7 +56,7 @@ fn a_single_node_backup_keeps_its_ranges_owned() {
 
 #[test]
 fn a_possibly_stale_replica_rejects_backups() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     assert_eq!(cluster.query(0, "SET key 1"), Reply::OK);
     cluster.kill(1);
     cluster.kill(2);
@@ -66,7 +66,7 @@ fn a_possibly_stale_replica_rejects_backups() {
 
 #[test]
 fn a_node_without_a_replica_rejects_backups() {
-    let cluster = Cluster::new(4, BALANCED);
+    let cluster = Cluster::new(4, MAJORITY);
     let range = range_of_key("key");
     let index = (0..4).find(|&index| cluster.range(index, range).is_none());
     let index = index.expect("only three of the four nodes have a replica");
@@ -76,7 +76,7 @@ fn a_node_without_a_replica_rejects_backups() {
 
 #[test]
 fn only_a_single_node_pins_all_ranges_atomically() {
-    let cluster = Cluster::single_node(BALANCED, 3);
+    let cluster = Cluster::single_node(MAJORITY, 3);
     assert_eq!(cluster.query(0, "SET apple 1"), Reply::OK);
     let pinned = cluster.block_on(cluster.node(0).backup_all());
     let pinned = pinned.unwrap().unwrap();
@@ -88,7 +88,7 @@ fn only_a_single_node_pins_all_ranges_atomically() {
     }
     assert!(pinned.range(META).is_err());
 
-    let cluster = Cluster::new(2, BALANCED);
+    let cluster = Cluster::new(2, MAJORITY);
     let pinned = cluster.block_on(cluster.node(0).backup_all());
     assert!(pinned.unwrap().is_none());
 }

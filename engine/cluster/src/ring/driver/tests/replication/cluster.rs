@@ -8,7 +8,7 @@ fn preferred_leaders(map: &ClusterMap) -> Vec<NodeId> {
 }
 
 fn three_nodes() -> Cluster {
-    Cluster::new(3, BALANCED)
+    Cluster::new(3, MAJORITY)
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn writes_continue_after_a_leader_crash_and_the_old_leader_catches_up() {
 
 #[test]
 fn a_node_without_a_replica_forwards_requests() {
-    let cluster = Cluster::new(5, BALANCED);
+    let cluster = Cluster::new(5, MAJORITY);
     cluster.wait_until("surplus replicas are removed", |cluster| {
         let replicas: usize = cluster.nodes().map(|node| node.ranges().len()).sum();
         replicas == 256 * 3 + 5
@@ -165,7 +165,7 @@ fn a_briefly_paused_leader_keeps_its_leadership() {
 
 #[test]
 fn draining_a_node_removes_all_its_replicas() {
-    let mut cluster = Cluster::new(4, BALANCED);
+    let mut cluster = Cluster::new(4, MAJORITY);
     for n in 0..20 {
         cluster.query(0, &format!("SET key{n} {n}"));
     }
@@ -224,13 +224,13 @@ fn the_view_reports_no_leader_until_a_new_one_is_elected() {
 
 #[test]
 fn writes_continue_during_a_scrub() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     let range = range_of_key("k");
     let leader = cluster.leader_of(range);
     assert_eq!(cluster.query(leader, "SET k 1"), Reply::OK);
     (0..3).for_each(|index| cluster.flush(index));
     (0..3).for_each(|index| cluster.stall_reads(index));
-    cluster.node(leader).parts.shards.input(range, Input::Scrub);
+    cluster.node(leader).inner.shards.input(range, Input::Scrub);
     cluster.sleep_ms(200);
     let is_reading = || !cluster.machines[leader].storage.held().is_empty();
     assert!(is_reading(), "the scrub should be waiting for a read");

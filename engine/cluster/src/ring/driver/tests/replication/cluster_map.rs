@@ -14,7 +14,7 @@ fn add_user(name: &str) -> Proposal {
 
 #[test]
 fn a_node_restarted_without_peers_uses_the_newest_map_it_had_received() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     let before = cluster.map(2);
     // Node 2 only receives the new map in a message: if its log has the entry, the entry is not yet marked committed.
     cluster.propose(add_user("default"));
@@ -39,7 +39,7 @@ fn a_node_restarted_without_peers_uses_the_newest_map_it_had_received() {
 
 #[test]
 fn a_recovered_meta_range_continues_from_the_newest_map_and_its_changes_take_effect() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     let id = cluster.node(2).id();
     // No packet reaches node 2 while the cluster map changes.
     cluster.network.queues.lock().remove(&id);
@@ -50,7 +50,7 @@ fn a_recovered_meta_range_continues_from_the_newest_map_and_its_changes_take_eff
     cluster.kill(1);
     cluster.network.queues.lock().insert(id, Vec::new());
     assert!(cluster.map(2).version < newest.version);
-    // Supply the newest map, as a node without the meta range or the file beside the store would.
+    // Supply the newest map, which would normally come from a node without a meta replica, or from the saved map file.
     cluster.node(2).restore_map(&newest);
     cluster.sleep_ms(3_000);
     cluster.block_on(cluster.node(2).recover(META)).unwrap();

@@ -37,7 +37,7 @@ fn a_flush_that_some_ranges_reject_has_an_unknown_outcome() {
 
 #[test]
 fn a_write_never_sent_to_a_dead_leader_is_retried_on_the_new_leader() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
     let leader = cluster.leader_of(range_of_key("k"));
     cluster.kill(leader);
@@ -49,7 +49,7 @@ fn a_write_never_sent_to_a_dead_leader_is_retried_on_the_new_leader() {
 /// the election.
 #[test]
 fn a_request_that_waited_for_an_election_does_not_get_noreplicas() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     for n in 0..15 {
         let leader = cluster.leader_of(range_of_key("k"));
         let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -92,7 +92,7 @@ fn a_node_reports_its_lost_writes() {
 
 #[test]
 fn without_a_majority_a_request_times_out_with_tryagain() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     cluster.query(0, "SET k 1");
     cluster.kill(1);
     cluster.kill(2);
@@ -117,7 +117,7 @@ fn without_a_majority_a_request_times_out_with_tryagain() {
 
 #[test]
 fn a_node_whose_disk_fails_stops_and_reports_the_cause() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
     assert!(cluster.node(0).failure().is_none());
     cluster.machines[0].storage.set_plan(failing_writes());
@@ -135,7 +135,7 @@ fn a_node_whose_disk_fails_stops_and_reports_the_cause() {
 
 #[test]
 fn a_stopped_node_redirects_its_clients() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     cluster.machines[1].storage.set_plan(failing_writes());
     cluster.wait_until("the node stops", |cluster| {
         let _reply = cluster.query(0, "INCR k");
@@ -152,7 +152,7 @@ fn a_stopped_node_redirects_its_clients() {
 
 #[test]
 fn a_write_quorum_above_the_replica_count_is_rejected() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     let consistency = Consistency {
         w: 2,
         ..Consistency::default()
@@ -163,7 +163,7 @@ fn a_write_quorum_above_the_replica_count_is_rejected() {
 
 #[test]
 fn a_rejected_proposal_reports_the_reason() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     let node = cluster.node(0);
     let result = cluster.block_on(node.propose(Proposal::Drain(node.id())));
     let error = result.unwrap_err();

@@ -149,12 +149,12 @@ fn large_replies_to_forwarded_reads_are_returned_in_small_batches() {
     }
 }
 
-/// A script or build that started on a leader closes the write gate again, even if the range has moved since.
+/// A script or build that started on a leader may request the write gate after the range has moved to other nodes.
 #[test]
 fn a_request_for_a_removed_replica_is_redirected_immediately() {
-    let (cluster, range) = (Cluster::new(4, BALANCED), range_of_key("key"));
+    let (cluster, range) = (Cluster::new(4, MAJORITY), range_of_key("key"));
     let non_replica = (0..4).find(|&index| cluster.range(index, range).is_none());
-    let driver = &cluster.node(non_replica.unwrap()).parts;
+    let driver = &cluster.node(non_replica.unwrap()).inner;
     let close_gate = |request| Input::CloseGate { request };
     let outcome = cluster.block_on(driver.shards.request(range, Outcome::Unknown, close_gate));
     let is_redirected = matches!(outcome, Outcome::NotLeader(Some(_)));
@@ -166,7 +166,7 @@ fn a_request_for_a_removed_replica_is_redirected_immediately() {
 fn a_job_from_an_earlier_term_has_no_effect() {
     let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
-    let driver = &cluster.node(leader).parts;
+    let driver = &cluster.node(leader).inner;
     let (executor, current_term) = (&driver.executor, driver.shards.term_as_leader(0).unwrap());
     for increment in [command("INCR n"), cluster.script(follower, "INCR n")] {
         for (is_slow, is_valid) in [(false, false), (false, true), (true, false), (true, true)] {

@@ -71,9 +71,9 @@ fn start_clients(cluster: &Cluster, results: &Arc<Mutex<ClientResults>>, stop: &
 }
 
 fn join_under_load(mode: Mode, delay_ms: u64) {
-    let mut cluster = Cluster::single_node_in(mode, BALANCED, 2);
+    let mut cluster = Cluster::single_node_in(mode, MAJORITY, 2);
     cluster.propose(Proposal::MoveSettings(MoveSettings {
-        at_once: 256,
+        max_concurrent: 256,
         ..MoveSettings::default()
     }));
     cluster.sleep_ms(500);

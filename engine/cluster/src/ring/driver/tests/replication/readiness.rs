@@ -6,12 +6,12 @@ use crate::ring::driver::tests::*;
 fn lagging_ranges(cluster: &Cluster, index: usize) -> Vec<RangeId> {
     let node = cluster.node(index);
     let ranges = node.ranges().iter().map(|status| status.range).collect();
-    cluster.block_on(node.parts.admin.lagging(ranges))
+    cluster.block_on(node.inner.admin.lagging_ranges(ranges))
 }
 
 #[test]
 fn a_restarted_replica_lags_until_it_has_applied_what_it_missed() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     cluster.kill(2);
     assert_eq!(cluster.query_with_retry(0, "SET k missed"), Reply::OK);
     cluster.rejoin(2, 0);

@@ -95,7 +95,7 @@ fn a_scan_that_alternates_between_nodes_returns_each_key_once() {
 
 #[test]
 fn in_cluster_mode_a_scan_stays_with_the_keys_of_its_first_node() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     fill(&cluster, &numbered_keys(200));
     let direct = scan_round_robin(&cluster, &[1], "0".into());
     assert_eq!(scan_round_robin(&cluster, &[1, 2, 0], "0".into()), direct);
@@ -214,7 +214,7 @@ fn a_restarted_follower_publishes_no_events_during_replay_or_catch_up() {
 #[test]
 fn an_empty_cluster_of_three_forms_within_two_seconds_in_either_mode() {
     for mode in Mode::ALL {
-        let mut cluster = Cluster::single_node_in(mode, BALANCED, 2);
+        let mut cluster = Cluster::single_node_in(mode, MAJORITY, 2);
         (0..2).for_each(|_| cluster.join());
         cluster.sleep_ms(2_000);
         assert!(cluster.has_converged(3), "{mode}");

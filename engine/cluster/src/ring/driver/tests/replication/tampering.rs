@@ -39,7 +39,7 @@ fn a_forwarded_job_without_commands_is_rejected() {
     let (leader, _) = cluster.leader_and_follower();
     for is_slow in [false, true] {
         let job = ExportedJob::new(&[], Consistency::default(), is_slow, true).unwrap();
-        let executor = &cluster.node(leader).parts.executor;
+        let executor = &cluster.node(leader).inner.executor;
         let future = executor.serve_job(0, job, None, Default::default());
         assert!(cluster.block_on(future).is_err());
     }

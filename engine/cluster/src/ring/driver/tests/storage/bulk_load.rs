@@ -7,7 +7,7 @@ use crate::ring::driver::tests::*;
 
 #[test]
 fn loading_a_snapshot_twice_is_idempotent_and_replicates_to_a_new_member() {
-    let (source, text) = (Cluster::single_node(BALANCED, 1), "v".repeat(200));
+    let (source, text) = (Cluster::single_node(MAJORITY, 1), "v".repeat(200));
     for part in 0..10 {
         let numbers = || part * 500..(part + 1) * 500;
         let pairs = expand(numbers(), &format!("a-long-common-prefix-# {text}"));

@@ -100,7 +100,7 @@ fn read_all(cluster: &Cluster, via: usize, value: &str) {
 
 #[test]
 fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
-    let mut cluster = Cluster::single_node(BALANCED, 2);
+    let mut cluster = Cluster::single_node(MAJORITY, 2);
     write_all(&cluster, 0, "a");
     cluster.fill_disk(0);
     let first_error = cluster.error_of(0, "SET doubtful 1");
@@ -137,7 +137,7 @@ fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
 
 #[test]
 fn a_single_node_recovers_from_a_failed_fsync() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     write_all(&cluster, 0, "a");
     let plan = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
     cluster.machines[0].storage.set_plan(plan);
@@ -149,7 +149,7 @@ fn a_single_node_recovers_from_a_failed_fsync() {
 
 #[test]
 fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     write_all(&cluster, 0, "a");
     cluster.wait_until("leadership is balanced", |cluster| {
         (0..3).all(|index| cluster.count_led_ranges(index) > 80)
@@ -191,7 +191,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
 
 #[test]
 fn reads_continue_when_all_disks_are_full() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     write_all(&cluster, 0, "a");
     for index in 0..3 {
         cluster.fill_disk(index);
@@ -223,7 +223,7 @@ fn reads_continue_when_all_disks_are_full() {
 
 #[test]
 fn writes_are_rejected_when_two_of_three_disks_are_full() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     write_all(&cluster, 0, "a");
     for index in [1, 2] {
         cluster.fill_disk(index);
@@ -261,7 +261,7 @@ fn a_follower_with_a_full_disk_sees_new_writes_even_if_reads_may_be_stale() {
 
 #[test]
 fn a_node_whose_disk_stays_full_catches_up_by_snapshot() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     cluster.wal_retention = 0;
     cluster.restart_with_mutation(None);
     write_all(&cluster, 0, "a");
@@ -293,7 +293,7 @@ fn a_node_whose_disk_stays_full_catches_up_by_snapshot() {
 
 #[test]
 fn a_write_stalled_on_a_full_wal_blocks_no_other_request() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     write_all(&cluster, 0, "a");
     cluster.sleep_ms(200);
     cluster.fill_disk(0);
@@ -303,7 +303,7 @@ fn a_write_stalled_on_a_full_wal_blocks_no_other_request() {
 
 #[test]
 fn a_write_stalled_on_failing_flushes_blocks_no_other_request() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     write_all(&cluster, 0, "a");
     cluster.sleep_ms(200);
     cluster.fill_disk_except_wal(0);
@@ -319,7 +319,7 @@ fn a_write_stalled_on_failing_flushes_blocks_no_other_request() {
 
 #[test]
 fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
-    let cluster = Cluster::new(3, BALANCED);
+    let cluster = Cluster::new(3, MAJORITY);
     let leader = cluster.leader_of(range_of_key("queue"));
     let follower = (leader + 1) % 3;
     let check = |value: &str| {
@@ -352,7 +352,7 @@ fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
 
 #[test]
 fn writes_rewritten_by_a_wal_repair_are_applied_before_the_next_transaction() {
-    let cluster = Cluster::single_node(BALANCED, 2);
+    let cluster = Cluster::single_node(MAJORITY, 2);
     cluster.query(0, "SET first 1");
     cluster.fill_disk(0);
     // These writes fill several memtables, so applying them has to pause.

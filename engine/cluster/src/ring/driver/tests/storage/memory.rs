@@ -22,7 +22,7 @@ fn assert_all(cluster: &Cluster, value: &str) {
 
 #[test]
 fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
-    let mut cluster = Cluster::single_node(BALANCED, 1);
+    let mut cluster = Cluster::single_node(MAJORITY, 1);
     set_all(&cluster, "a");
     // These reads also cache keys, which the next entry must supersede although the hash table has no slots for them.
     assert_all(&cluster, "a");
@@ -46,7 +46,7 @@ fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
 
 #[test]
 fn the_smallest_member_sets_the_quota_of_writes() {
-    let mut cluster = Cluster::new(3, BALANCED);
+    let mut cluster = Cluster::new(3, MAJORITY);
     cluster.memory_bytes = 128 << 20;
     cluster.restart(0);
     cluster.await_convergence(3);
@@ -58,7 +58,7 @@ fn the_smallest_member_sets_the_quota_of_writes() {
 #[test]
 fn a_batch_of_large_reads_is_split_without_repeating_a_write() {
     for nodes in [1, 3] {
-        let cluster = Cluster::new(nodes, BALANCED);
+        let cluster = Cluster::new(nodes, MAJORITY);
         cluster.query(0, "SETRANGE large 999999 x");
         let lines = (0..40).flat_map(|n| [format!("MGET large other{n}"), "GET large".to_owned()]);
         let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
@@ -78,7 +78,7 @@ fn a_batch_of_large_reads_is_split_without_repeating_a_write() {
 }
 
 /// Runs a batch on node 0, and returns the number of replies from each call of `execute_some`.
-fn reply_part_sizes(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize> {
+fn reply_counts(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize> {
     let mut batch: CommandBatch = lines.map(|line| command(&line)).collect();
     let mut parts = Vec::new();
     while !batch.is_empty() {
@@ -92,29 +92,29 @@ fn reply_part_sizes(cluster: &Cluster, lines: impl Iterator<Item = String>) -> V
 #[test]
 fn a_batch_of_writes_that_return_large_values_is_split() {
     for nodes in [1, 3] {
-        let cluster = Cluster::new(nodes, BALANCED);
+        let cluster = Cluster::new(nodes, MAJORITY);
         cluster.query(0, "SETRANGE large 199999 x");
         let large = (0..100).map(|_| "GETEX large PERSIST".to_owned());
-        assert_eq!(reply_part_sizes(&cluster, large), [32, 32, 32, 4]);
+        assert_eq!(reply_counts(&cluster, large), [32, 32, 32, 4]);
         let small = (0..200).flat_map(|n| [format!("RPUSH list {n}"), "LPOP list".to_owned()]);
-        assert_eq!(reply_part_sizes(&cluster, small), [400]);
+        assert_eq!(reply_counts(&cluster, small), [400]);
         assert_eq!(cluster.query(0, "LLEN list"), Reply::Int(0));
     }
 }
 
 #[test]
 fn a_batch_of_large_forwarded_reads_is_split() {
-    let cluster = Cluster::new(5, BALANCED);
+    let cluster = Cluster::new(5, MAJORITY);
     for n in 0..12 {
         cluster.query(0, &format!("SETRANGE large{n} 199999 x"));
-        let parts = reply_part_sizes(&cluster, (0..70).map(|_| format!("GET large{n}")));
+        let parts = reply_counts(&cluster, (0..70).map(|_| format!("GET large{n}")));
         assert!(parts.iter().all(|&replies| replies <= 32), "{n}: {parts:?}");
     }
 }
 
 #[test]
 fn a_page_of_a_scan_is_bounded_by_the_length_of_its_keys() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     let padding = "k".repeat(30_000);
     for n in 0..400 {
         cluster.query(0, &format!("SET {n}{padding} v"));
@@ -130,7 +130,7 @@ fn a_page_of_a_scan_is_bounded_by_the_length_of_its_keys() {
 
 #[test]
 fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
-    let cluster = Cluster::single_node(BALANCED, 1);
+    let cluster = Cluster::single_node(MAJORITY, 1);
     let pairs: String = (0..220_000).map(|key| format!(" {{t}}{key} v")).collect();
     let batch = [format!("MSET other v{pairs}"), "DBSIZE".to_owned()];
     let batch = batch.map(|line| command(&line).in_database(1));
@@ -141,7 +141,7 @@ fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
 
 #[test]
 fn xdel_is_not_charged_for_each_new_first_entry() {
-    let (cluster, value) = (Cluster::single_node(BALANCED, 1), "v".repeat(500_000));
+    let (cluster, value) = (Cluster::single_node(MAJORITY, 1), "v".repeat(500_000));
     for id in 1..=80 {
         cluster.query(0, &format!("XADD x {id} f {value}"));
     }

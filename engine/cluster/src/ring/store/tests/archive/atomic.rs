@@ -21,16 +21,16 @@ fn state_of(mut loaded: LoadedKeyspace) -> State {
 }
 
 /// Returns the state that `--recover-from-archive` loads.
-fn recovered(storage: &FaultyStorage) -> State {
+fn recovered_state(storage: &FaultyStorage) -> State {
     state_of(LoadedKeyspace::from(storage.clone()))
 }
 
 /// Returns the state that `restore` loads.
-fn restored(storage: &FaultyStorage, until: Option<u64>) -> State {
+fn restored_state(storage: &FaultyStorage, until: Option<u64>) -> State {
     let mut loaded = LoadedKeyspace::default();
     block_on(async {
         let log = AofDir::open(storage.clone(), names::manifest()).await?;
-        let summary = log.scan(ScanDepth::Times, until, |_| {}).await?;
+        let summary = log.scan(ScanDepth::Headers, until, |_| {}).await?;
         let options = restore::Options {
             until,
             ..Default::default()
@@ -68,7 +68,7 @@ impl History {
             let transaction = Command::Exec(Transaction::new(Vec::new(), commands).into());
             let mut entry = store.next_entry(nth, &transaction);
             entry.entry.time_ms += nth as u64 * spacing_ms;
-            entry.continues = true;
+            entry.atomic_with_next = true;
             entries.push(entry);
         }
         store.commit(entries);
@@ -78,13 +78,13 @@ impl History {
 
     fn crash_image(&self) -> FaultyStorage {
         let storage = &self.store.process.storage;
-        storage.survivor(CrashMode::ProcessKilled)
+        storage.after_crash(CrashMode::ProcessKilled)
     }
 
     /// Truncates the newest incremental file before each command and annotation in turn, and loads the rest.
     fn assert_never_torn(&self) {
         self.store.await_sync();
-        assert!(Some(&recovered(&self.crash_image())) == self.states.last());
+        assert!(Some(&recovered_state(&self.crash_image())) == self.states.last());
         let storage = self.crash_image();
         let manifest = Manifest::decode(&storage.bytes_of(&names::manifest()).unwrap()).unwrap();
         for file in manifest.incrementals.iter().rev() {
@@ -93,7 +93,7 @@ impl History {
             let is_start = |&at: &usize| bytes[at - 1] == b'\n' && b"*#".contains(&bytes[at]);
             for len in (1..bytes.len()).rev().filter(is_start) {
                 storage.tamper(&object, |bytes| bytes.truncate(len));
-                for state in [recovered(&storage), restored(&storage, None)] {
+                for state in [recovered_state(&storage), restored_state(&storage, None)] {
                     assert!(self.states.contains(&state), "{object} cut at {len}");
                 }
             }
@@ -109,12 +109,12 @@ impl History {
         let storage = self.crash_image();
         let summary = block_on(async {
             let log = AofDir::open(storage.clone(), names::manifest()).await?;
-            log.scan(ScanDepth::Times, None, |_| {}).await
+            log.scan(ScanDepth::Headers, None, |_| {}).await
         });
         let covered = summary.unwrap().covered()[0];
         assert!(covered.from < covered.to);
         for second in covered.from..=covered.to {
-            let state = restored(&storage, Some(second));
+            let state = restored_state(&storage, Some(second));
             assert!(self.states.contains(&state), "at {second}");
         }
     }
@@ -164,7 +164,7 @@ fn a_transaction_that_is_archived_by_replay_is_not_torn() {
     history.write(b"1", false, 0);
     history.store.await_sync();
     history.write(b"2", false, 1_000);
-    assert!(recovered(&history.crash_image()) == history.states[1]);
+    assert!(recovered_state(&history.crash_image()) == history.states[1]);
     history.store = history.store.restart(CrashMode::ProcessKilled);
     history.assert_never_torn();
     history.assert_atomic_at_every_second();

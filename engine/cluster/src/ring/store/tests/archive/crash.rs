@@ -60,7 +60,7 @@ impl Workload<'_> {
     async fn commit(&self, entries: Vec<LocalEntry>) -> Result<()> {
         let (ranges, replies) = (self.store.ranges(), Submission::default());
         let ticket = ranges.append_local(entries.into_iter(), &replies)?;
-        ranges.finish(ticket).await?;
+        ranges.await_applied(ticket).await?;
         let now = self.runtime.monotonic();
         self.history.borrow_mut().completed_at.push(now);
         Ok(())

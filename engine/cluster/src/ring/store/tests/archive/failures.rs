@@ -58,7 +58,7 @@ fn the_store_continues_while_the_archive_is_full_and_the_archive_recovers() {
 
 pub(super) fn ends_with_gap(storage: &FaultyStorage, object: &Object) -> bool {
     futures_lite::future::block_on(async {
-        let storage = storage.survivor(CrashMode::ProcessKilled);
+        let storage = storage.after_crash(CrashMode::ProcessKilled);
         let reader = storage.open(object.clone()).await.unwrap();
         assert!(!reader.is_empty());
         let mut reader = Reader::new(reader, object.clone());
@@ -221,7 +221,7 @@ fn a_failed_snapshot_keeps_the_previous_one() {
     assert_eq!(store.save().unwrap().unwrap_err().kind(), ErrorKind::Full);
     assert!(store.stats().rdb.saves.error.is_some());
     assert_eq!(store.stats().rdb.changes, 1);
-    let saved = || files::dump(&store.process.storage.survivor(CrashMode::ProcessKilled));
+    let saved = || files::dump(&store.process.storage.after_crash(CrashMode::ProcessKilled));
     assert_eq!(saved(), before);
     store.set_plan(Plan::new());
     // The snapshot is retried automatically.

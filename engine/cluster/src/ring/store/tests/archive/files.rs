@@ -38,7 +38,7 @@ pub fn read_torn(storage: &FaultyStorage) -> AofContents {
 
 fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> AofContents {
     // Read a copy, as a process crash would leave it, so that the running process is not disturbed.
-    let storage = storage.survivor(CrashMode::ProcessKilled);
+    let storage = storage.after_crash(CrashMode::ProcessKilled);
     let Some(text) = storage.bytes_of(&names::manifest()) else {
         return AofContents {
             is_missing: true,

@@ -15,7 +15,7 @@ fn a_destroyed_range_leaves_a_gap_until_the_aof_is_rewritten() {
     store.set_many(20, b"v");
     store.await_sync();
     destroy(&mut store, RANGES[1]);
-    let durable = store.process.storage.survivor(CrashMode::PowerLoss);
+    let durable = store.process.storage.after_crash(CrashMode::PowerLoss);
     assert!(
         files::read(&durable).has_gap,
         "the gap must be durable before the range is destroyed"
@@ -67,12 +67,12 @@ fn an_installed_range_is_archived_with_the_next_base() {
     store.clear(0);
     let process = &store.process;
     stage_snapshot(process, RANGES[1], 5, &[part]);
-    let head = SnapshotHead {
+    let head = SnapshotHeader {
         id: 5,
         at: LogId { term: 8, index: 50 },
         time_ms: NOW_MS,
         configuration: single_voter(),
-        configured_at: 0,
+        config_index: 0,
     };
     process.install(RANGES[1], &head, state(9, None)).unwrap();
     store.wait_until(|stats| stats.aof.gap_s.is_none());

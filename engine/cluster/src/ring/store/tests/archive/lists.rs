@@ -17,7 +17,7 @@ pub(super) fn parse_command(nth: usize, database: u8, line: &str) -> Command {
 
 /// The expected keyspace of each range. They are separate because an entry that clears a database affects only its range.
 #[derive(Default)]
-struct Expected([MemoryKeyspace; 3]);
+struct ExpectedKeyspaces([MemoryKeyspace; 3]);
 
 #[derive(Default)]
 pub(super) struct LoadedKeyspace(pub MemoryKeyspace);
@@ -40,7 +40,7 @@ impl Sink for LoadedKeyspace {
     }
 }
 
-impl Expected {
+impl ExpectedKeyspaces {
     /// Runs a push or, occasionally, clears one or all databases, by itself or between the pushes of a transaction.
     fn write(&mut self, store: &mut ArchivedStore, rng: &mut Random) {
         let nth = rng.index(3);
@@ -73,8 +73,11 @@ impl Expected {
 
 #[test]
 fn no_push_is_lost_or_repeated_by_clears_rewrites_and_crashes() {
-    let (mut store, mut expected, mut rng) =
-        (ArchivedStore::new(), Expected::default(), Random::new(1));
+    let (mut store, mut expected, mut rng) = (
+        ArchivedStore::new(),
+        ExpectedKeyspaces::default(),
+        Random::new(1),
+    );
     for _ in 0..80 {
         for _ in 0..rng.below(12) {
             expected.write(&mut store, &mut rng);
@@ -86,20 +89,23 @@ fn no_push_is_lost_or_repeated_by_clears_rewrites_and_crashes() {
             _ => continue,
         }
         store.await_sync();
-        expected.assert_recovered(store.process.storage.survivor(CrashMode::ProcessKilled));
+        expected.assert_recovered(store.process.storage.after_crash(CrashMode::ProcessKilled));
     }
 }
 
 #[test]
 fn recovery_from_a_snapshot_does_not_repeat_its_pushes() {
-    let (mut store, mut expected, mut rng) =
-        (ArchivedStore::new(), Expected::default(), Random::new(2));
+    let (mut store, mut expected, mut rng) = (
+        ArchivedStore::new(),
+        ExpectedKeyspaces::default(),
+        Random::new(2),
+    );
     for _ in 0..20 {
         (0..5).for_each(|_| expected.write(&mut store, &mut rng));
         store.save().unwrap().unwrap();
         (0..5).for_each(|_| expected.write(&mut store, &mut rng));
         store.await_sync();
-        let storage = store.process.storage.survivor(CrashMode::ProcessKilled);
+        let storage = store.process.storage.after_crash(CrashMode::ProcessKilled);
         let base = names::in_directory(&names::base(1));
         futures_lite::future::block_on(trilith_store::Storage::remove(&storage, vec![base]))
             .unwrap();

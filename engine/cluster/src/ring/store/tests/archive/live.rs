@@ -57,7 +57,7 @@ fn a_base_after_a_backward_clock_step_is_not_older_than_earlier_files() {
     store.set(0, 1, b"before");
     store.await_sync();
     let newest_s = store.process.runtime.wall_ms() / 1000 - 3;
-    store.process.runtime.skew_wall(-3_600_000);
+    store.process.runtime.step_wall_clock(-3_600_000);
     store.set(0, 2, b"after");
     store.rewrite();
     store.set(0, 3, b"after");
@@ -158,7 +158,7 @@ fn a_flush_syncs_the_archive() {
     let mut store = ArchivedStore::new();
     store.set_many(20, b"flushed at once");
     store.process.flush();
-    let durable = store.process.storage.survivor(CrashMode::PowerLoss);
+    let durable = store.process.storage.after_crash(CrashMode::PowerLoss);
     assert_eq!(files::read(&durable).model, store.model);
 }
 
@@ -212,7 +212,7 @@ fn a_clean_shutdown_archives_everything() {
     let mut store = ArchivedStore::new();
     store.set_many(10, b"v");
     store.process.block_on(store.process.store.close()).unwrap();
-    let durable = store.process.storage.survivor(CrashMode::PowerLoss);
+    let durable = store.process.storage.after_crash(CrashMode::PowerLoss);
     assert_eq!(files::read(&durable).model, store.model);
 }
 
@@ -386,7 +386,7 @@ fn fsync_always_syncs_the_aof_immediately() {
     for n in 0..5 {
         store.set(0, n, b"v");
         store.sleep(Duration::from_millis(1));
-        let durable = store.process.storage.survivor(CrashMode::PowerLoss);
+        let durable = store.process.storage.after_crash(CrashMode::PowerLoss);
         assert_eq!(files::read(&durable).model, store.model);
     }
 }

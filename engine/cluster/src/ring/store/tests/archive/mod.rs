@@ -109,7 +109,7 @@ impl ArchivedStore {
         self.sleep(Duration::from_millis(2_100));
     }
 
-    /// Logs and applies a command of the `nth` range on the local path.
+    /// Logs and applies a command of the `nth` range, as a single node does.
     fn run(&mut self, nth: usize, command: &Command) -> Reply {
         let entry = self.next_entry(nth, command);
         let replies = self.commit(vec![entry]);
@@ -122,7 +122,7 @@ impl ArchivedStore {
     fn commit(&self, entries: Vec<LocalEntry>) -> Submission<FaultyStorage, TestRuntime> {
         let (ranges, replies) = (self.process.store.ranges(), Submission::default());
         let ticket = ranges.append_local(entries.into_iter(), &replies).unwrap();
-        self.process.block_on(ranges.finish(ticket)).unwrap();
+        self.process.block_on(ranges.await_applied(ticket)).unwrap();
         replies
     }
 
@@ -217,7 +217,7 @@ fn contents(process: &Process) -> Model {
     let scan = async {
         let mut model = Model::default();
         let mut scan = db.scan(trilith_store::Range::all()).unwrap();
-        while let Some((key, value, deadline_ms)) = scan.next_until().await.unwrap() {
+        while let Some((key, value, deadline_ms)) = scan.next_with_deadline().await.unwrap() {
             if internal_key_kind(key) == Some(InternalKeyKind::Key) {
                 model.insert(key[3..].to_vec(), (value.to_vec(), deadline_ms));
             }

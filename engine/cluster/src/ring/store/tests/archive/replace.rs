@@ -37,7 +37,7 @@ fn a_rewrite_during_an_install_does_not_mix_the_two_states() {
 
     archived.await_sync();
     archived.wait_until(|stats| stats.aof.gap_s.is_none());
-    let mut recovered = LoadedKeyspace::from(process.storage.survivor(CrashMode::ProcessKilled));
+    let mut recovered = LoadedKeyspace::from(process.storage.after_crash(CrashMode::ProcessKilled));
     let value = recovered.0.run(&parse_command(0, 0, "HGET KEY 7"), 0);
     assert_eq!(value, Reply::Bulk("new".into()));
 }

@@ -29,7 +29,7 @@ fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
 fn a_snapshot_is_written_at_the_first_save_point_reached() {
     let mut store = ArchivedStore::new();
     let point = |seconds, changes| SavePoint {
-        after: Duration::from_secs(seconds),
+        min_interval: Duration::from_secs(seconds),
         changes,
     };
     let points = vec![point(3600, 1), point(60, 10)];
@@ -59,16 +59,16 @@ fn a_snapshot_is_written_at_the_first_save_point_reached() {
 fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
     for restarts in [false, true] {
         let mut store = ArchivedStore::new();
-        store.process.runtime.skew_wall(3_600_000);
+        store.process.runtime.step_wall_clock(3_600_000);
         store.save().unwrap().unwrap();
-        store.process.runtime.skew_wall(-3_600_000);
+        store.process.runtime.step_wall_clock(-3_600_000);
         if restarts {
             store = store.restart(CrashMode::ProcessKilled);
         }
         store.set(0, 1, b"v");
         store.rewrite();
         store.await_sync();
-        let disk = store.process.storage.survivor(CrashMode::ProcessKilled);
+        let disk = store.process.storage.after_crash(CrashMode::ProcessKilled);
         // With the first incremental file emptied, no commands follow on from the snapshot.
         let first = names::in_directory(&names::incremental(1));
         assert!(disk.tamper(&first, Vec::clear));

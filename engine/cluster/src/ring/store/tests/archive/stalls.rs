@@ -64,7 +64,7 @@ impl ArchivedStore {
 
     /// Whether a restore accepts each of these seconds.
     fn covers<const N: usize>(&self, seconds: [u64; N]) -> [bool; N] {
-        let storage = self.process.storage.survivor(CrashMode::ProcessKilled);
+        let storage = self.process.storage.after_crash(CrashMode::ProcessKilled);
         let process = &self.process;
         let log = process.block_on(AofDir::open(storage, names::manifest()));
         let summary = process.block_on(log.unwrap().scan(ScanDepth::Full, None, |_| {}));
@@ -301,7 +301,12 @@ fn lost_writes_wait_in_memory_during_a_stall() {
     store.hang(When::any().matching(touches("lost-writes")));
     let write = |index| {
         let entries = [put(3, 1, index, b"lost")];
-        (process.block_on(process.store.write_lost(3, &entries, LogId::default()))).unwrap();
+        (process.block_on(
+            process
+                .store
+                .save_lost_writes(3, &entries, LogId::default()),
+        ))
+        .unwrap();
     };
     (1..=3).for_each(write);
     assert_eq!(store.now() - start, TIMEOUT);

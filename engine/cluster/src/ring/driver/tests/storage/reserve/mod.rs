@@ -2,8 +2,8 @@
 
 mod crashes;
 mod deletes;
+mod discarded;
 mod refills;
-mod voided;
 
 use trilith_redis::command::STORAGE_FULL;
 use trilith_store::db::Access;
@@ -70,7 +70,7 @@ impl Fixture {
         runtime.set_time_limit(Duration::from_secs(600));
         storage.set_reserve(true);
         storage.set_capacity(Some(CAPACITY_BYTES + Random::new(seed).below(500_000)));
-        let process = runtime.process();
+        let process = runtime.new_process();
         Self {
             seed,
             runtime,
@@ -113,7 +113,7 @@ impl Fixture {
         self.storage = self.storage.restart(mode);
         self.node = None;
         self.process.kill();
-        self.process = self.runtime.process();
+        self.process = self.runtime.new_process();
     }
 
     fn close(&mut self) {
