@@ -321,6 +321,7 @@ async fn scan_visits_every_key_once() {
             break;
         }
     }
+    assert_eq!(seen.len(), 25, "{seen:?}");
     seen.sort();
     seen.dedup();
     assert_eq!(seen.len(), 25);

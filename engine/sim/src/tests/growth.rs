@@ -65,6 +65,7 @@ fn a_fifth_node_takes_a_fifth_of_the_replicas_without_failed_requests() {
 #[test]
 fn draining_a_node_fails_no_request() {
     let report = run(growth_setup(2, &[]));
+    assert_clean(&report);
     let drain = phase(&report, "drain: 5 to 4");
     assert!((drain.share - 0.2).abs() <= 0.01, "{drain:#?}");
     assert_eq!(

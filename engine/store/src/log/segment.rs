@@ -124,10 +124,12 @@ mod tests {
             let mut flipped = bytes;
             flipped[bit / 8] ^= 1 << (bit % 8);
             let decoded = SegmentHeader::decode(&flipped, 4, 77);
-            assert_ne!(decoded.ok(), Some(Some(HEADER)));
+            assert_eq!(decoded.unwrap(), None, "bit {bit}");
         }
-        let error = SegmentHeader::decode(&bytes, 5, 77).unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Corrupt);
+        for (segment, store_id) in [(5, 77), (4, 78)] {
+            let error = SegmentHeader::decode(&bytes, segment, store_id).unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::Corrupt);
+        }
     }
 
     #[test]

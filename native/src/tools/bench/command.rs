@@ -17,7 +17,7 @@ use crate::output::try_println;
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BenchArgs {
-    /// What cannot be measured as a workload of an embedded store.
+    /// The benchmarks that are not workloads of an embedded store.
     #[command(subcommand)]
     pub command: Option<BenchCommand>,
 
@@ -36,7 +36,7 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 1)]
     pub threads: usize,
 
-    /// What to measure with.
+    /// Options for the size of the workload.
     #[command(flatten)]
     pub sizes: SizeArgs,
 

@@ -75,7 +75,7 @@ pub struct ReopenArgs {
     child_task: Option<ChildTask>,
 }
 
-/// What is reopened.
+/// The kind of store to reopen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum StoreKind {
     /// Embedded store: time to open it and read one key.

@@ -21,7 +21,7 @@ pub struct RateArgs {
     #[arg(long, alias = "at-once", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub concurrency: Option<u16>,
 
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 }

@@ -12,11 +12,11 @@ use crate::tools::error::CliError;
 /// The arguments of `trilith cluster rebalance`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RebalanceArgs {
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 
-    /// Whether to wait.
+    /// Options for waiting until the change is complete.
     #[command(flatten)]
     pub wait: WaitArgs,
 }

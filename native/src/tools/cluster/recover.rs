@@ -40,7 +40,7 @@ pub struct RecoverArgs {
     #[arg(long)]
     pub yes: bool,
 
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 }

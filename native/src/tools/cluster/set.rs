@@ -33,11 +33,11 @@ pub struct SetArgs {
     #[arg(long)]
     pub yes: bool,
 
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 
-    /// Whether to wait.
+    /// Options for waiting until the change is complete.
     #[command(flatten)]
     pub wait: WaitArgs,
 }

@@ -28,7 +28,7 @@ pub struct TransferArgs {
     #[arg(value_name = "ID")]
     pub to: Option<String>,
 
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 }

@@ -126,7 +126,7 @@ fn measure(args: &CompareArgs, directory: &Path, threads: usize) -> Result<Media
 }
 
 fn is_write_only(workload: Workload) -> bool {
-    workload.a() && !workload.is_mixed()
+    workload.has_writes() && !workload.is_mixed()
 }
 
 /// Warns if a read workload found the wrong number of keys, which invalidates its throughput.

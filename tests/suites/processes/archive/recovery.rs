@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use trilith_store::random::Random;
 use trilith_tests::cluster::poll_for;
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Reply, ServerOptions};
 
 use crate::archive::keys::{Pairs, assert_same, random_pairs, read_all, set_all};
@@ -359,7 +360,8 @@ fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
     }
     // Without a cluster map, `--join` still marks the node as a cluster member.
     fs::remove_file(first.join("cluster.json"))?;
-    let join_options = recovery_options().arguments(["--join", "127.0.0.1:1"]);
+    let closed_address = format!("127.0.0.1:{}", cluster_port()?);
+    let join_options = recovery_options().arguments(["--join", &closed_address]);
     let output = start_error(&join_options, &first);
     output.assert_contains(&["--join", rejection]);
     assert!(quarantine_dirs(&first)?.is_empty() && quarantine_dirs(&second)?.is_empty());

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use trilith_tests::cluster::{poll_for, run_cluster_cli};
+use trilith_tests::ports::cluster_port;
 use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
 
 use crate::support::{TempCluster, TextExt, all_ok, output_text, wait_until};
@@ -91,12 +92,13 @@ fn temp_dir() -> tempfile::TempDir {
 
 #[test]
 fn failed_commands_report_the_error_and_set_the_exit_code() {
-    let unreachable = run_cluster_cli(&["status"], "127.0.0.1:1").unwrap();
+    let closed_address = format!("127.0.0.1:{}", cluster_port().unwrap());
+    let unreachable = run_cluster_cli(&["status"], &closed_address).unwrap();
     assert_eq!(unreachable.status.code(), Some(1));
-    let error = "cannot query the node at 127.0.0.1:1: connection refused";
-    output_text(&unreachable).assert_contains(&[error]);
+    let error = format!("cannot query the node at {closed_address}: connection refused");
+    output_text(&unreachable).assert_contains(&[&error]);
     for args in [&["drain"][..], &["set"], &["dance"]] {
-        let output = run_cluster_cli(args, "127.0.0.1:1").unwrap();
+        let output = run_cluster_cli(args, &closed_address).unwrap();
         assert_eq!(output.status.code(), Some(2), "{args:?}");
     }
 }

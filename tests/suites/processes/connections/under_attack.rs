@@ -14,7 +14,7 @@ use trilith_tests::client::encode;
 use super::fixture::Fixture;
 use super::hostile::resident_mib;
 use super::latency_probe::LatencyProbe;
-use crate::support::ClientExt;
+use crate::support::{ClientExt, StopGuard};
 
 /// The time within which the server must close a connection after the client's half-close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,15 +27,6 @@ const BUDGETS_MIB: u64 = 64 + 32;
 
 /// The server's memory use beyond its budgets.
 const OVERHEAD_MIB: u64 = 96;
-
-/// Stops the attacker threads when dropped, including when a test panics.
-struct StopGuard<'a>(&'a AtomicBool);
-
-impl Drop for StopGuard<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
-}
 
 fn start_with_limits() -> Fixture {
     let fixture = Fixture::new(&["--maxmemory-clients", "32mb", "--write-timeout", "2"]);

@@ -7,6 +7,7 @@ mod lcg;
 mod raw;
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, SystemTime};
 use std::{env, fs, io};
 
@@ -40,6 +41,15 @@ pub trait TextExt: AsRef<str> {
 }
 
 impl TextExt for str {}
+
+/// Sets the flag that stops a test's threads when dropped, including when the test panics.
+pub struct StopGuard<'a>(pub &'a AtomicBool);
+
+impl Drop for StopGuard<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
 
 /// Polls until `condition` holds, and panics on a timeout.
 #[track_caller]

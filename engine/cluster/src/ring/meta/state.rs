@@ -76,6 +76,7 @@ pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ring::meta::OLDEST_SEMANTICS;
     use crate::ring::{NodeId, Quorum};
 
     fn entry(proposal: &Proposal) -> Entry {
@@ -106,7 +107,10 @@ mod tests {
 
     #[test]
     fn legacy_map_without_users_is_decoded() {
-        let map = ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
+        let mut map =
+            ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
+        // The layout of these semantics ends with the user count.
+        map.semantics = OLDEST_SEMANTICS;
         let state = postcard::to_allocvec(&map).unwrap();
         let (count, older) = state.split_last().unwrap();
         assert_eq!((*count, decode_map(older).unwrap()), (0, Some(map.clone())));

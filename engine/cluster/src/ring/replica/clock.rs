@@ -2,7 +2,7 @@
 //!
 //! The leader maintains the clock and reports it to the followers. It advances with the leader's monotonic clock, within
 //! the bounds set by a majority of the voters' wall clocks (`voter_clocks`). It jumps forward immediately, but steps back
-//! only through a log entry: until then it is frozen, client writes wait, and the driver removes expired keys so that none
+//! only through a log entry: until then it is paused, client writes wait, and the driver removes expired keys so that none
 //! reappears. Expiry times are absolute, so afterwards an expired key could not be distinguished from a new one without a
 //! mark in every record.
 
@@ -12,7 +12,7 @@ use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{Index, META};
 use trilith_redis::command::{clock_step_back_payload, is_clock_step_back};
 
-/// The maximum difference between clocks that agree. A range's clock that is ahead by less is frozen until the wall clocks
+/// The maximum difference between clocks that agree. A range's clock that is ahead by less is paused until the wall clocks
 /// catch up.
 pub(super) const MAX_CLOCK_SKEW_MS: u64 = 500;
 /// The maximum lag of the range's clock behind agreeing wall clocks that rounding and report delays can cause.
@@ -88,7 +88,7 @@ impl Replica {
         };
         let before_ms = clock.time_ms.max(self.log.last_time_ms());
         let mut time_ms = clock.at(now);
-        // A clock that is ahead is frozen only if it can step back later. Otherwise no key would expire meanwhile.
+        // If the clock cannot step back, pausing it would keep every key from expiring.
         if let Some(voters) = self.majority_time(now)
             && (self.is_clock_replicated() || !is_ahead(before_ms, voters.latest_ms))
         {
@@ -120,11 +120,11 @@ impl Replica {
         self.id != META && matches!(&self.role, Role::Leader(leader) if leader.clocks.is_polling())
     }
 
-    /// Returns the log position and time at which the clock is frozen, if it is waiting to step back and all entries are
+    /// Returns the log position and time at which the clock is paused, if it is waiting to step back and all entries are
     /// applied.
-    pub fn clock_freeze(&self) -> Option<ClockPause> {
-        let is_frozen = self.is_clock_replicated() && self.is_clock_ahead(self.now);
-        (is_frozen && self.applied == self.log.last()).then(|| ClockPause {
+    pub fn clock_pause(&self) -> Option<ClockPause> {
+        let is_paused = self.is_clock_replicated() && self.is_clock_ahead(self.now);
+        (is_paused && self.applied == self.log.last()).then(|| ClockPause {
             last: self.applied,
             time_ms: self.entry_time_ms(),
         })
@@ -139,7 +139,7 @@ impl Replica {
             matches!(&self.role, Role::Leader(leader) if leader.handover.is_some());
         let may_append =
             !is_handing_over && !self.is_gate_closed() && self.check_writable().is_ok();
-        if self.clock_freeze() != Some(swept) || !may_append {
+        if self.clock_pause() != Some(swept) || !may_append {
             return;
         }
         let mut entry = self.next_entry(Content::Command(clock_step_back_payload()));

@@ -24,12 +24,18 @@ pub async fn file<R: storage::Reader>(reader: R) -> Result<u64> {
             reencoded.clear();
             encode::command(&mut reencoded, &command.args);
             if reencoded.len() as u64 > valid_prefix.offset() - command.offset {
-                return Err(Error::corrupt("writing again", "it has become longer"));
+                return Err(Error::corrupt(
+                    "re-encoding a command",
+                    "longer than the original",
+                ));
             }
         }
     }
     if valid_prefix.end_state().torn_tail.is_some() {
-        return Err(Error::corrupt("reading again", "what was whole is torn"));
+        return Err(Error::corrupt(
+            "rereading the valid prefix",
+            "it has a torn tail",
+        ));
     }
     Ok(items)
 }

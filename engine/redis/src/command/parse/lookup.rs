@@ -267,16 +267,12 @@ mod tests {
 
     #[test]
     fn arity_is_exact_or_at_least() {
-        for (line, name) in [
-            ("GET", "get"),
-            ("GET a b", "get"),
-            ("DEL", "del"),
-            ("PING a b c", ""),
-        ] {
-            match parse(&mut split_args(line)) {
-                Err(reply) => assert_eq!(reply, Reply::wrong_arity(name)),
-                Ok(parsed) => assert_eq!(parsed, Parsed::Session(SessionCommand::Ping)),
-            }
+        let error = |line| parse(&mut split_args(line)).err();
+        for line in ["GET a", "DEL a", "DEL a b c", "PING", "PING a b c"] {
+            assert_eq!(error(line), None, "{line}");
+        }
+        for (line, name) in [("GET", "get"), ("GET a b", "get"), ("DEL", "del")] {
+            assert_eq!(error(line), Some(Reply::wrong_arity(name)), "{line}");
         }
     }
 

@@ -190,12 +190,11 @@ fn bytes_needed_covers_the_rest_of_the_current_argument() {
 #[test]
 fn a_large_argument_in_small_pieces_takes_linear_time() {
     let mut reader = RequestReader::default();
-    let mut input = BytesMut::from(&b"*1\r\n$16000000\r\n"[..]);
-    for _ in 0..16_000 {
-        input.extend_from_slice(&[b'x'; 1000]);
-        reader.read(&input, 1);
+    let input = [&b"*1\r\n$8000000\r\n"[..], &vec![b'x'; 8_000_000], b"\r\n"].concat();
+    // A parser that rescanned the argument for each piece would read 4 TB.
+    for len in (0..input.len()).step_by(8) {
+        reader.read(&input[..len], 1);
     }
-    input.extend_from_slice(b"\r\n");
     reader.read(&input, 1);
     assert_eq!(reader.complete_count(), 1);
 }

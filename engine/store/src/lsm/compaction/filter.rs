@@ -260,13 +260,15 @@ mod tests {
     fn part(versions: &[(u8, u8, u64)], ranges: &[(u8, Option<u8>)], first_seq: u64) -> Part {
         let mut part = Part::default();
         let mut seq = first_seq;
-        for (i, &(key, kind, deadline)) in versions.iter().enumerate() {
-            let is_put = kind != 0;
-            let kind = if is_put { Kind::PUT } else { Kind::Delete };
-            let mut record = OwnedRecord::new(&[key], seq, kind);
-            record.deadline_ms = if is_put { deadline * 900 } else { 0 };
-            part.records.push(record);
-            seq += 1;
+        for i in 0..versions.len().max(3 * ranges.len()) {
+            if let Some(&(key, kind, deadline)) = versions.get(i) {
+                let is_put = kind != 0;
+                let kind = if is_put { Kind::PUT } else { Kind::Delete };
+                let mut record = OwnedRecord::new(&[key], seq, kind);
+                record.deadline_ms = if is_put { deadline * 900 } else { 0 };
+                part.records.push(record);
+                seq += 1;
+            }
             // Interleave the range deletes with the writes.
             if let Some(&(start, end)) = ranges.get(i / 3).filter(|_| i % 3 == 2) {
                 let end = end.as_ref().map(std::slice::from_ref);
@@ -290,7 +292,7 @@ mod tests {
 
         #[test]
         fn filtering_preserves_every_snapshots_view(
-            lower in (versions(), ranges()),
+            lower in proptest::option::weighted(0.9, (versions(), ranges())),
             merged in (versions(), ranges()),
             above in ranges(),
             snapshots in proptest::collection::vec(0u64..120, 0..4),
@@ -299,7 +301,8 @@ mod tests {
             zero_seqs: bool,
             split_key in 0u8..7,
         ) {
-            let lower = part(&lower.0, &lower.1, 1);
+            let is_bottom = lower.is_none() && !always_below;
+            let lower = lower.map_or_else(Part::default, |lower| part(&lower.0, &lower.1, 1));
             let merged = part(&merged.0, &merged.1, 50);
             let mut upper = Part::default();
             for (i, (start, end)) in above.into_iter().enumerate() {
@@ -326,7 +329,7 @@ mod tests {
                     }
                 }
             }
-            if snapshots.is_empty() && !always_below && lower.records.is_empty() {
+            if snapshots.is_empty() && is_bottom {
                 let dead = |r: &&OwnedRecord| r.kind == Kind::Delete || !r.record().is_alive(NOW_MS);
                 prop_assert_eq!(out.records.iter().find(dead), None);
                 prop_assert!(out.deletes.is_empty());

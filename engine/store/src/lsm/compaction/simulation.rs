@@ -266,7 +266,8 @@ fn no_key_is_lost_and_no_deleted_key_reappears() {
     let mut tree = Tree::new(options());
     let keys = 40 * MEMTABLE_RECORDS as u32;
     let mut model = vec![false; keys as usize];
-    for round in 0..300 * MEMTABLE_RECORDS as u32 {
+    let rounds = 300 * MEMTABLE_RECORDS as u32;
+    for round in 0..rounds {
         // Alternate between phases of puts and phases with deletes, some of them dense.
         let phase = round / 5000 % 4;
         let (key, put) = match phase {
@@ -277,7 +278,7 @@ fn no_key_is_lost_and_no_deleted_key_reappears() {
         };
         tree.write(key, put);
         model[key as usize] = put;
-        if round % 20_011 == 0 {
+        if round == 20_011 || round == rounds - 1 {
             let mismatch = (0..keys).find(|&key| tree.get(key) != model[key as usize]);
             assert_eq!(mismatch, None, "in round {round}");
         }

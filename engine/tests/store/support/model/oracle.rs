@@ -99,6 +99,7 @@ impl Oracle {
     pub fn check_len(&self, key: &[u8], found: Option<usize>, now: TimeWindow) {
         let value = self.values.get(key).map(|slot| &slot.value[..]);
         let value = value.filter(|value| Some(value.len()) == found);
+        assert_eq!(found, value.map(<[u8]>::len), "the length of {key:?}");
         self.check_get(key, value, now);
     }
 

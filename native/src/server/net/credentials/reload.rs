@@ -176,10 +176,13 @@ mod tests {
         std::fs::write(&file, "1").unwrap();
         let reloadable = Reloadable::read("a test's", vec![file.clone()], parse_number).unwrap();
         std::fs::write(&file, "2").unwrap();
-        let checked_at = reloadable.latest.lock().checked_at;
-        // Skip the assertion if the test was suspended in the meantime.
-        if checked_at.elapsed() < CHECK_INTERVAL / 2 {
-            assert_eq!(*reloadable.current(), 1);
-        }
+        // No time has elapsed since an instant in the future, however slowly the test runs.
+        reloadable.latest.lock().checked_at = Instant::now() + Duration::from_secs(3600);
+        assert_eq!(*reloadable.current(), 1);
+        reloadable.allow_reload();
+        let start = Instant::now();
+        assert_eq!(*reloadable.current(), 2);
+        // The check has restarted the interval.
+        assert!(reloadable.latest.lock().checked_at >= start);
     }
 }

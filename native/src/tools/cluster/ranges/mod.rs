@@ -18,7 +18,7 @@ pub struct RangesArgs {
     /// Show each replica of this range (a number, or `meta`).
     pub range: Option<RangeName>,
 
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 

@@ -20,7 +20,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// The arguments of `trilith cluster status`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StatusArgs {
-    /// The node to ask.
+    /// Options for connecting to a node.
     #[command(flatten)]
     pub connect: ConnectArgs,
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use trilith_store::random::Random;
 use trilith_tests::Reply;
+use trilith_tests::ports::cluster_port;
 
 use super::{back_up, import_command, manifest, start_cluster};
 use crate::archive::keys::{random_pairs, set_all};
@@ -79,7 +80,9 @@ fn an_incomplete_manifest_and_an_occupied_directory_are_rejected() -> io::Result
     cli::restore(&to, &into).fails_with(&["range 9 is missing"]);
     assert!(!into.exists());
 
-    tool(&["backup", "--port", "1", "--to", to_str(&into)]).fails_with(&["connection refused"]);
+    let closed_port = cluster_port()?.to_string();
+    tool(&["backup", "--port", &closed_port, "--to", to_str(&into)])
+        .fails_with(&["connection refused"]);
     assert!(!into.exists());
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io;
-use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 
 use trilith_store::random::Random;
@@ -14,7 +13,7 @@ use super::{RANGE_COUNT, TIMEOUT, back_up, import_command, manifest, start_clust
 use crate::archive::files::read_store;
 use crate::archive::keys::{assert_same, random_pairs, read_cluster, set_all};
 use crate::archive::redis_tools::assert_valid_rdb;
-use crate::support::{ClientExt, CommandExt, TextExt, cli, to_str, tool, wait_until};
+use crate::support::{ClientExt, CommandExt, StopGuard, TextExt, cli, to_str, tool, wait_until};
 
 const WRITERS: usize = 3;
 
@@ -28,21 +27,18 @@ fn a_backup_under_load_is_consistent_per_range_and_fits_any_cluster_size() -> io
     let addresses = source.addresses();
     let to = root.path().join("backup");
     let (report, before, after) = thread::scope(|scope| -> io::Result<_> {
+        let _guard = StopGuard(&counters.stop);
         for first in 0..WRITERS {
             let (counters, addresses) = (&counters, &addresses);
             scope.spawn(move || counters.write(addresses, first, WRITERS));
         }
-        let result = (|| {
-            poll_for("a first round of writes", TIMEOUT, || {
-                let written = counters.acknowledged();
-                written.iter().all(|&number| number > 0).then_some(())
-            })?;
-            let before = counters.acknowledged();
-            let report = back_up(&source, &to, &[]);
-            Ok((report, before, counters.sent()))
-        })();
-        counters.stop.store(true, SeqCst);
-        result
+        poll_for("a first round of writes", TIMEOUT, || {
+            let written = counters.acknowledged();
+            written.iter().all(|&number| number > 0).then_some(())
+        })?;
+        let before = counters.acknowledged();
+        let report = back_up(&source, &to, &[]);
+        Ok((report, before, counters.sent()))
     })?;
     assert!(before.iter().zip(&after).any(|(old, new)| old < new));
     let keys = (pairs.len() + 2 * COUNTERS) as u64;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::process::Command;
 
-use trilith_tests::{Cluster, Reply};
+use trilith_tests::{Cluster, Reply, Server};
 
 use super::{back_up, import_command, manifest, start_cluster};
 use crate::support::{ClientExt, CommandExt, TextExt, cli, to_str, tool};
@@ -115,9 +115,9 @@ fn a_password_is_imported_only_if_the_client_has_it() -> io::Result<()> {
     let single_node = root.path().join("alone");
     let output = cli::restore(&to, &single_node).succeeds();
     output.assert_contains(&["users and their passwords: default"]);
-    let server = trilith_tests::ServerOptions::default().start(&single_node);
-    // The server rejects PING before authentication, so the start may fail.
-    let result = server.map(|server| server.connect()?.call(&["GET", "k"]));
-    assert!(!matches!(result, Ok(Ok(Reply::Bulk(_)))));
+    let server = Server::start(&single_node)?;
+    let mut client = server.connect()?;
+    client.assert_reply("GET k", "NOAUTH Authentication required.");
+    assert_eq!(client.call(&["AUTH", PASSWORD])?, Reply::ok());
     Ok(())
 }

@@ -19,7 +19,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         for range in ahead {
             self.logs.solo.release(range);
         }
-        let is_paused = |replica: &Replica| replica.clock_freeze().is_some();
+        let is_paused = |replica: &Replica| replica.clock_pause().is_some();
         for range in self.shards.select(&is_paused) {
             if !self.shards.lock(range).mux.is_granted(range) {
                 self.begin_step_back(range);
@@ -71,6 +71,6 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
     }
 
     fn clock_pause(&self, range: RangeId) -> Option<ClockPause> {
-        self.shards.inspect(range, Replica::clock_freeze)?
+        self.shards.inspect(range, Replica::clock_pause)?
     }
 }

@@ -131,6 +131,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ring::entry::{Content, Entry};
     use trilith_store::MemoryStorage;
     use trilith_store::sim::TestRuntime;
 
@@ -149,12 +150,21 @@ mod tests {
     #[test]
     fn queued_applies_are_coalesced() {
         let mut queue = empty_queue();
-        for _ in 0..3 {
-            queue.push(QueueItem::Effect(Effect::Apply(Vec::new())));
+        let entry = |index| Entry {
+            term: 1,
+            index,
+            time_ms: 0,
+            seed: 0,
+            content: Content::Empty,
+        };
+        for index in 1..=3 {
+            queue.push(QueueItem::Effect(Effect::Apply(vec![entry(index).into()])));
             assert!(queue.may_append());
         }
-        let apply = queue.next();
-        assert!(apply.is_some(), "the three applies are merged into one");
+        let Some(QueueItem::Effect(Effect::Apply(entries))) = queue.next() else {
+            panic!("expected an apply");
+        };
+        assert!(entries.iter().map(|entry| entry.index).eq(1..=3));
         queue.push(QueueItem::Effect(Effect::Apply(Vec::new())));
         assert!(queue.next().is_none());
         queue.finish_item();

@@ -220,7 +220,7 @@ fn check_gate(replica: &Replica, leadership: &Leadership) -> Check {
     let unapplied = replica.applied.index + 1..=replica.log.last().index;
     require(
         (gate.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
-        "a fence waits only for entries that are yet to be applied",
+        "the write gate waits only for entries that are yet to be applied",
     )?;
     let bytes_of = |input: &Input| match input {
         Input::Propose { payloads, .. } => Some(payloads.iter().map(|payload| payload.len()).sum()),
@@ -229,7 +229,7 @@ fn check_gate(replica: &Replica, leadership: &Leadership) -> Check {
     };
     require(
         gate.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(gate.waiting_bytes),
-        "only writes wait at a fence, and their size is their sum",
+        "only writes wait at the write gate, and their size is their sum",
     )
 }
 

@@ -142,7 +142,7 @@ fn check_leader(before: &StateSummary, replica: &Replica) -> Check {
     let gate_stayed_closed = before.is_gate_closed && replica.is_gate_closed();
     require(
         !gate_stayed_closed || !(before.last.index + 1..=last.index).any(may_be_command),
-        "no write passes a fence",
+        "no write passes a closed write gate",
     )?;
     if replica.commit == before.commit.index {
         return Ok(());

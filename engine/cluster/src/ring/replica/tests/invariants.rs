@@ -102,7 +102,7 @@ fn a_forbidden_transition_is_detected() {
 
     let mut gated = replica(LEADER);
     gated.close_gate(9);
-    assert_violates(gated, "passes a fence", |it| {
+    assert_violates(gated, "passes a closed write gate", |it| {
         it.append(Content::Command("write".into()));
     });
 }

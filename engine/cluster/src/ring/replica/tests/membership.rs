@@ -13,7 +13,7 @@ fn with_learners(mutation: Option<Mutation>) -> Cluster {
 
 #[test]
 fn a_joint_configuration_needs_both_quorums() {
-    assert_detected(Mutation::ChangeAtOnce, "", |mutation| {
+    assert_detected(Mutation::ChangeAtOnce, "leader completeness", |mutation| {
         let mut cluster = with_learners(mutation);
         for (a, b) in [(1, 2), (1, 3), (4, 2), (4, 3), (5, 2), (5, 3)] {
             cluster.partition(a, b);

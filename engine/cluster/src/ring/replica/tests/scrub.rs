@@ -26,8 +26,8 @@ fn identical_replicas_are_not_replaced() {
     let mut cluster = traced_cluster((3, 2, 2));
     scrub(&mut cluster);
     assert_eq!(cluster.mismatches(), Vec::<u64>::new());
-    let snapshots = cluster.copy_messages(|message| matches!(message.body, Body::SnapshotPart(_)));
-    assert_eq!((snapshots.len(), cluster.leader()), (0, Some(1)));
+    assert_eq!(cluster.snapshots_started(), 0);
+    assert_eq!(cluster.leader(), Some(1));
     assert!(cluster.has_converged());
     assert_no_violations(&cluster);
 }

@@ -7,18 +7,16 @@ fn a_vote_is_sent_only_once_it_is_synced() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.crash(1);
     cluster.stall_disk(3);
-    cluster.run(3_000);
-    let grants = cluster.copy_messages(|message| match message.body {
-        Body::VoteResponse {
-            is_pre_vote,
-            granted,
-            ..
-        } => granted && !is_pre_vote,
-        _ => false,
+    // Only node 2 ticks, so that node 3 votes instead of campaigning.
+    let has_voted = (0..300).any(|_| {
+        cluster.tick(2, 10);
+        cluster.quiesce();
+        cluster.replica(3).state().vote == Some(NodeId(2))
     });
-    assert_eq!((cluster.leader(), grants.len()), (None, 0));
+    assert_eq!((has_voted, cluster.leader()), (true, None));
     cluster.resume_disk(3);
-    assert!(cluster.run_until(3_000, |cluster| cluster.leader().is_some()));
+    cluster.quiesce();
+    assert_eq!(cluster.leader(), Some(2));
     assert_no_violations(&cluster);
 }
 

@@ -93,8 +93,12 @@ fn only_entries_that_modify_keys_advance_the_last_change() {
     assert_eq!(last_change(&process, 2), position(1, 1));
     process.commit(2, &[command(2, 5, &Command::Del(vec![key(2, 1)]))]);
     assert_eq!(last_change(&process, 2), position(2, 5));
+    // FLUSHALL is a change only if the range has keys.
     process.commit(2, &[command(2, 6, &Command::FlushAll)]);
-    assert!(last_change(&process, 2).at.index >= 5);
+    assert_eq!(last_change(&process, 2), position(2, 5));
+    process.commit(2, &[put(2, 2, 7, b"seven")]);
+    process.commit(2, &[command(2, 8, &Command::FlushAll)]);
+    assert_eq!(last_change(&process, 2), position(2, 8));
 }
 
 #[test]

@@ -390,10 +390,12 @@ fn a_range_that_catches_up_yields_to_other_ranges() {
     let one = [put(8, 1, 1, b"y")];
     process.log(7, &as_records(&many));
     process.log(8, &as_records(&one));
-    let store = &process.store;
+    let apply = async |range, entries| drop(process.store.apply(range, entries).await.unwrap());
     let applies: Vec<NumberedFuture<'_>> = vec![
-        (7, Box::pin(async { drop(store.apply(7, &many).await) })),
-        (8, Box::pin(async { drop(store.apply(8, &one).await) })),
+        (7, Box::pin(apply(7, &many))),
+        (8, Box::pin(apply(8, &one))),
     ];
     assert_eq!(join_all(&process, applies), [8, 7]);
+    assert_eq!(process.get(7, 1000).unwrap(), b"x");
+    assert_eq!(process.get(8, 1).unwrap(), b"y");
 }

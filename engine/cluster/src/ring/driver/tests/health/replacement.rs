@@ -54,8 +54,9 @@ fn condition_of_new_node(mutation: Option<Mutation>) -> Condition {
     let dead = cluster.wipe(2);
     cluster.sleep_ms(30_000);
     let diagnosis = cluster.node(2).check_health();
-    if let Cause::Predecessor(predecessor) = diagnosis.cause {
-        assert_eq!(predecessor, Predecessor::NeedsRemoval(dead));
+    match diagnosis.cause {
+        Cause::Predecessor(found) => assert_eq!(found, Predecessor::NeedsRemoval(dead)),
+        cause => assert!(mutation.is_some(), "{cause:?}"),
     }
     cluster.propose(Proposal::Remove(dead));
     cluster.await_all_ready();
