@@ -4,7 +4,7 @@
 # command. A command that exits with 77 was skipped, and its last line says why. A single test that is skipped prints
 # `SKIPPED name: why` (docs/internals/testing.md). A need with `+` is optional: only its own tests are skipped without it.
 #
-# Lanes run side by side. Each runs one step at a time: the first in this file that is ready.
+# Lanes run side by side. Each runs one step at a time, or two in `timed`: the first in this file that are ready.
 #
 #   cargo   Low priority. Builds in target/debug, which cargo locks: no step of the next two lanes may build there.
 #   cpu     Low priority. Other builds, and tests without real timeouts.
@@ -44,14 +44,14 @@ FULL=(
   "models/engine      cpu    3600 -                       build/server               built server | of_engine | TRILITH_FULL=1 run_programs"
 
   "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security"
+  "web/browser        timed  1800 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
+  "www/browser        timed  1800 chromium,redis          build/demo,build/server    cd tests/suites/www && node run.mjs"
   "redis-suite        timed   900 -                       build/server               tests/suites/redis/run target/debug/trilith"
   "redis-follower     timed   900 -                       build/server               tests/suites/redis/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"
   "redis-npm          timed  1200 -                       build/model                tests/suites/redis/run --npm web"
   "real-input         timed  1200 -                       build/server               tests/suites/real-input target/debug/trilith"
   "examples           timed  1200 -                       build/server               examples"
   "web/node           timed   900 -                       build/package              web_node"
-  "web/browser        timed  1800 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
-  "www/browser        timed  1800 chromium,redis          build/demo,build/server    cd tests/suites/www && node run.mjs"
 
   "unit/native        alone  1800 -                       build/unit                 built unit | of_others | run_programs"
   "models/native      alone  1800 -                       build/server               built server | of_others | grep -v /processes- | run_programs"

@@ -32,4 +32,4 @@ await visit(async (page) => {
   const underWay = await page.evaluate(() => window.trilith.frame().packets);
   console.log(`${frames.length} frames in ${seconds} s, ${underWay} messages in flight at the end`);
   console.log(`frame time: median ${at(0.5)} ms, p95 ${at(0.95)} ms, worst ${at(1)} ms; tasks longer than 50 ms: ${longTasks}`);
-});
+}, { hasFullFrameRate: true });

@@ -27,7 +27,7 @@ def tie_to_this_process():
 def free_base_port():
     """A port from which on enough are free, for clients and for the bus, outside of those that systems give away."""
     for _ in range(100):
-        base = random.randrange(12_000, 22_000)
+        base = random.randrange(15_000, 16_800)
         ports = [base + number + offset for number in range(NODES_MAX) for offset in (0, BUS_OFFSET)]
         if all(is_free(port) for port in ports):
             return base

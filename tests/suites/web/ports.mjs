@@ -24,7 +24,7 @@ const isFree = (port) =>
 /** Ports for clients and for HTTP, with that of the bus free too; none that browsers refuse to speak to. */
 const freePorts = async () => {
   for (;;) {
-    const port = 20_000 + Math.floor(Math.random() * 10_000);
+    const port = 19_000 + Math.floor(Math.random() * 990);
     const free = await Promise.all([port, port + 1, port + BUS_ABOVE].map(isFree));
     if (free.every(Boolean)) return [port, port + 1];
   }

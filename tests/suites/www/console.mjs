@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { withBrowser } from '../web/harness.mjs';
+import { limitFrameRate } from './frame-rate.mjs';
 import { withNodes } from './nodes.mjs';
 
 const TIMEOUT_MS = 60_000;
@@ -13,6 +14,7 @@ export const withConsole = (use, options, count) =>
     const redisCli = (flag, lines) => execFileSync('redis-cli', ['-p', String(nodes[0].port), flag], { input: `${lines.join('\n')}\n`, encoding: 'utf8' });
     // redis-cli prints the duration of a slow command.
     const cli = (...lines) => redisCli('--no-raw', lines).replace(/^\([\d.]+s\)\n/gm, '').trim();
+    await limitFrameRate(context);
     const page = await context.newPage();
     const errors = [];
     page.on('pageerror', (error) => errors.push(error.message));

@@ -23,7 +23,7 @@ const isFree = (port) =>
 
 const freeBase = async () => {
   for (;;) {
-    const base = 20_000 + Math.floor(Math.random() * 10_000);
+    const base = 17_000 + Math.floor(Math.random() * 1_800);
     const ports = Array.from({ length: NODES }, (_, at) => [base + at, base + at + HTTP_ABOVE, base + at + BUS_ABOVE]).flat();
     if ((await Promise.all(ports.map(isFree))).every(Boolean)) return base;
   }

@@ -1,6 +1,7 @@
 // A visit to the application as it is built, under a path of its own, in a fresh browser.
 import assert from 'node:assert/strict';
 import { withBrowser } from '../web/harness.mjs';
+import { limitFrameRate } from './frame-rate.mjs';
 
 /** Starting the module takes its time on a machine that is busy. */
 const OPEN_MS = 60_000;
@@ -10,6 +11,7 @@ const PATIENCE_MS = 90_000;
 /** Gives `use` a page whose ring is open. Whatever the page throws fails the test. */
 export const visit = (use, { address = '?seed=7', ...settings } = {}) =>
   withBrowser(async ({ context, origin }) => {
+    if (!settings.hasFullFrameRate) await limitFrameRate(context);
     const page = await context.newPage();
     const errors = [];
     page.on('pageerror', (error) => errors.push(error.message));

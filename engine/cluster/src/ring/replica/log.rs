@@ -85,6 +85,13 @@ impl MemoryLog {
         self.entries.get(self.position(index)?)
     }
 
+    /// The entries in memory that follow an index.
+    pub(super) fn entries_after(&self, index: Index) -> impl Iterator<Item = &Arc<Entry>> {
+        self.entries
+            .iter()
+            .skip(self.position(index + 1).unwrap_or(0))
+    }
+
     /// The term of the entry at an index, if it is known.
     pub(super) fn term_at(&self, index: Index) -> Option<Term> {
         if index == self.base.index {

@@ -179,7 +179,7 @@ mod tests {
         // No time has elapsed since an instant in the future, however slowly the test runs.
         reloadable.latest.lock().checked_at = Instant::now() + Duration::from_secs(3600);
         assert_eq!(*reloadable.current(), 1);
-        reloadable.allow_reload();
+        reloadable.expire_check_interval();
         let start = Instant::now();
         assert_eq!(*reloadable.current(), 2);
         // The check has restarted the interval.

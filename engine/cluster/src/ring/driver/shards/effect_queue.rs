@@ -155,7 +155,7 @@ mod tests {
             index,
             time_ms: 0,
             seed: 0,
-            content: Content::Empty,
+            content: Content::NoOp,
         };
         for index in 1..=3 {
             queue.push(QueueItem::Effect(Effect::Apply(vec![entry(index).into()])));

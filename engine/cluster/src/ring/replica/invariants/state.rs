@@ -83,9 +83,8 @@ fn check_log(replica: &Replica, last_checked: LogId) -> Check {
         base
     };
     let (mut term, mut bytes) = (start.term, 0);
-    for index in start.index + 1..=last.index {
-        let entry = log.entry(index).filter(|entry| entry.index == index);
-        let entry = entry.ok_or("the log has no gaps")?;
+    for (entry, index) in log.entries_after(start.index).zip(start.index + 1..) {
+        require(entry.index == index, "the log has no gaps")?;
         require(entry.term >= term, "terms never decrease in the log")?;
         (term, bytes) = (entry.term, bytes + entry.bytes());
     }
