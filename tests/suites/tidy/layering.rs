@@ -34,7 +34,7 @@ const LAYERED_CRATES: [&str; 3] = [
 ];
 
 /// Each module, and the modules of its crate that it may use besides itself, the base modules and `storage`.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 15] = [
     ("storage", &[]),
     ("memory", &[]),
     ("log", &[]),
@@ -43,6 +43,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 14] = [
     ("archive", &[]),
     ("db", &["memory", "log", "lsm", "archive"]),
     ("ranges", &["db", "log", "lsm"]),
+    ("compat", &["db"]),
     ("sim", &[]),
     // Collections record their changes as AOF commands.
     ("collection", &["archive"]),
