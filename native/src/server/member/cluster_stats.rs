@@ -102,7 +102,7 @@ impl ClusterStats {
             /// Members that this node has not heard from recently.
             gauge members_silent = self.unreachable_members,
             /// Data ranges with a replica on this node.
-            gauge hosted_ranges = self.hosted_ranges,
+            gauge ranges_held = self.hosted_ranges,
             /// Data ranges that this node leads.
             gauge ranges_mastered = self.ranges_led,
             /// Data ranges whose replica on this node is a learner and does not vote yet.

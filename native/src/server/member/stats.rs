@@ -51,7 +51,7 @@ impl Member {
             /// 1 if this node is being drained, or has been.
             gauge drained = flag(Condition::Drained),
             /// 1 if the member that had this node's address before still has votes.
-            gauge replacing_seq = flag(Condition::Replacing),
+            gauge replacing = flag(Condition::Replacing),
             /// 1 if this process was started on an older copy of the node's data directory.
             gauge rolled_back = self.is_rolled_back().into(),
             /// Members that have failed repeatedly, and do not get their ranges back yet.
@@ -91,7 +91,7 @@ impl Member {
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
             counter replaced_copies = stats.replaced_replicas,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
-            counter inconclusive_scrubs = stats.inconclusive_scrubs,
+            counter undecided_ranges = stats.inconclusive_scrubs,
             /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.
             counter lost_writes = stats.lost_writes,
         })
