@@ -9,8 +9,10 @@ use trilith_store::{Error, ErrorKind, Runtime, Storage};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StorageFailure {
     /// Whether the node has stopped and must be restarted; otherwise it recovers automatically.
+    #[serde(rename = "stopped")]
     pub is_stopped: bool,
     /// Whether the disk is full.
+    #[serde(rename = "full")]
     pub is_disk_full: bool,
     /// The error message.
     #[serde(rename = "what")]

@@ -32,7 +32,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         is_last: bool,
     ) -> Result<Option<u64>> {
         let part = decode_part(range, &bytes, is_last)
-            .ok_or_else(|| Error::corrupt("receiving a snapshot", "malformed chunk"))?;
+            .ok_or_else(|| Error::corrupt("receiving a snapshot", "malformed part"))?;
         self.retry_when_full(|| self.try_store_part(range, (id, number), &part))
             .await
     }
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<()> {
         let stored = self.stored_range(range)?;
         let ingest = (self.take_ingest(range, head.id))
-            .ok_or_else(|| invalid("the snapshot's chunks are missing"))?;
+            .ok_or_else(|| invalid("the snapshot's parts are missing"))?;
         let replacement = Replacement {
             range,
             node: stored.node,

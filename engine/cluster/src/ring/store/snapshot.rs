@@ -82,7 +82,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<(Bytes, bool)> {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
         let start = snapshot.starts.lock().get(number).cloned();
-        let start = start.ok_or_else(|| invalid("snapshot chunk requested out of order"))?;
+        let start = start.ok_or_else(|| invalid("snapshot part requested out of order"))?;
         let bounds = Range {
             start: Some(start),
             end: span_of(snapshot.range)?.end,
