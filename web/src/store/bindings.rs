@@ -87,7 +87,7 @@ impl Store {
         let cached = SCRATCH.with(|scratch| -> Result<Option<JsValue>> {
             let value = &mut *scratch.borrow_mut();
             value.clear();
-            let found = self.db.get_now(key, value)?;
+            let found = self.db.try_get(key, value)?;
             let found = found.map(|exists| match exists {
                 true => bytes(value),
                 false => JsValue::UNDEFINED,

@@ -70,7 +70,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                 Some(Outcome::Read {
                     index: at,
                     behind_ms,
-                }) => match self.get_now(&op, at) {
+                }) => match self.try_get(&op, at) {
                     Some(reply) => Resolution::Respond(Ok(reply)),
                     None => self.read(op, behind_ms.is_none().then_some(at)).await,
                 },
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
 
     /// The fast path for a GET that has its read index. Returns `None` unless it can be served from memory.
     #[inline]
-    fn get_now(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
+    fn try_get(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
         let Rounds { env, logs, .. } = self.rounds;
         let reply = (env.store).try_get(op.range, op.command?, index, || logs.time_of(op.range))?;
         let is_hit = !matches!(reply, Reply::Null);

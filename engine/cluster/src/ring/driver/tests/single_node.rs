@@ -171,7 +171,7 @@ fn explain_fields_returns_a_map_for_each_key() {
 }
 
 /// Returns the encoded reply to a GET, if the synchronous fast path can serve it.
-fn get_now(cluster: &Cluster, key: &'static str) -> Option<String> {
+fn try_get(cluster: &Cluster, key: &'static str) -> Option<String> {
     let mut out = Vec::new();
     let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
     let get = Command::Get(key.into());
@@ -184,13 +184,13 @@ fn get_now(cluster: &Cluster, key: &'static str) -> Option<String> {
 fn a_single_node_reads_without_a_read_index() {
     let cluster = single_node_cluster();
     cluster.query(0, "SET k v");
-    assert_eq!(get_now(&cluster, "k").unwrap(), "$1\r\nv\r\n");
-    assert_eq!(get_now(&cluster, "none").unwrap(), "$-1\r\n");
+    assert_eq!(try_get(&cluster, "k").unwrap(), "$1\r\nv\r\n");
+    assert_eq!(try_get(&cluster, "none").unwrap(), "$-1\r\n");
     // Once a key may have expired, the log's clock must decide, so the fast path declines.
     cluster.query(0, "SET k v PX 1000");
-    assert!(get_now(&cluster, "k").is_some());
+    assert!(try_get(&cluster, "k").is_some());
     cluster.sleep_ms(1_000);
-    assert_eq!(get_now(&cluster, "k"), None);
+    assert_eq!(try_get(&cluster, "k"), None);
     assert_eq!(cluster.query(0, "GET k"), Reply::Null);
 }
 
@@ -198,7 +198,7 @@ fn a_single_node_reads_without_a_read_index() {
 fn a_replicated_range_has_no_fast_path_for_reads() {
     let cluster = Cluster::new(3, MAJORITY);
     cluster.query(0, "SET k v");
-    assert_eq!(get_now(&cluster, "k"), None);
+    assert_eq!(try_get(&cluster, "k"), None);
 }
 
 #[test]
