@@ -1,5 +1,5 @@
 //! A virtual network with one namespace per machine. Each machine's veth link attaches to one of two bridges. A machine on
-//! the `command` bridge is reachable only by the test's clients.
+//! the `apart` bridge is reachable only by the test's clients.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};

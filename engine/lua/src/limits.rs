@@ -15,15 +15,16 @@ const WORK_PER_CHECK: usize = 64 << 10;
 
 const MAX_HOOK_INSTRUCTIONS: u64 = 1000;
 
-/// Allocating a block of this size stops the run, regardless of the limit. Lua raises an error, even in a native function,
-/// when a table's hash part would exceed 2^26 slots, and a table allocates such a block before that.
+/// An allocation of at least this size stops the run, regardless of the memory limit. This prevents the error that Lua
+/// raises, even inside a native function, when a table's hash part would exceed 2^26 slots: a growing table makes an
+/// allocation of this size first.
 const MAX_BLOCK_BYTES: usize = 1 << 31;
 
 /// Caps the memory limit on 32-bit targets: a stopped run may still double a block, which must fit in the address space.
 const MAX_RUN_BYTES: usize = usize::MAX / 8;
 
-/// CPU time does not advance while a run waits for the disk or the scheduler. To bound such runs too, elapsed time is
-/// limited to this multiple of the CPU time limit, but to no less than [`MIN_ELAPSED_TIME`].
+/// The elapsed time limit as a multiple of the CPU time limit; the result is at least [`MIN_ELAPSED_TIME`]. It bounds runs
+/// that wait for the disk or the scheduler, and so use no CPU time.
 const ELAPSED_TIME_FACTOR: u32 = 20;
 const MIN_ELAPSED_TIME: Duration = Duration::from_secs(60);
 
@@ -84,7 +85,7 @@ pub(super) struct Budget {
     deadline: Cell<Option<Duration>>,
     /// The thread CPU time at which the run must stop.
     cpu_deadline: Cell<Option<Duration>>,
-    /// The earliest time at which a deadline can expire. Defers reading the CPU clock, which takes a system call.
+    /// The earliest time at which a deadline can expire. Until then, checks skip the system call that reads the CPU clock.
     next_deadline_check: Cell<Option<Duration>>,
     /// Acceptable delay in detecting that the run must stop.
     tolerance_ns: Cell<u64>,

@@ -23,13 +23,13 @@ const QUIESCE_TIME: Duration = Duration::from_secs(5);
 pub struct Options {
     /// Server binary [default: TRILITH_BIN]
     program: Option<PathBuf>,
-    /// Fields in each of four hashes, keys that expire, and keys that are deleted. Other collections get a tenth
+    /// Number of fields in each of four hashes, of expiring keys and of deleted keys; a tenth of it for other collections
     #[arg(long, default_value_t = 2_000_000)]
     count: usize,
-    /// Run only the requests that contain this text
+    /// Substring that selects the requests to run
     #[arg(long, default_value = "")]
     only: String,
-    /// Further options of the server, such as --mode standalone
+    /// Additional server options, such as --mode standalone
     #[arg(last = true)]
     server_options: Vec<String>,
 }

@@ -26,11 +26,11 @@ use clap::{Parser, Subcommand};
 
 use metrics::BenchOutput;
 
-/// Benchmark the server binary in TRILITH_BIN, with real processes on loopback
+/// Benchmarks of the server binary in TRILITH_BIN, with real processes on loopback
 #[derive(Parser)]
 #[command(name = "benchmarks")]
 struct Arguments {
-    /// Print the results as one JSON object
+    /// Output as one JSON object
     #[arg(long, global = true)]
     json: bool,
 
@@ -40,7 +40,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// Throughput, p99 and processor time of application workloads, compared with other servers
+    /// Throughput, p99 latency and CPU time of application workloads, compared with other servers
     Workloads(workloads::Options),
     /// Time to the first reply after kill -9, compared with other servers
     Restart(restart::Options),
@@ -50,9 +50,9 @@ enum Benchmark {
     Failover(failover::Options),
     /// Data moved and client latency while nodes join and leave
     Growth(growth::Options),
-    /// The longest delay of a writer while each read command runs over data that is 99 % expired or deleted
+    /// Maximum write latency during reads of data that is 99 % expired or deleted
     DeadData(dead_data::Options),
-    /// Run every workload without measuring, to record the profile of an instrumented build
+    /// Training run of all workloads, which records the profile of an instrumented build
     Train,
 }
 

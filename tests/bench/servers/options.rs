@@ -5,14 +5,14 @@ use std::str::FromStr;
 use clap::ValueEnum;
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-/// When a write is synced.
+/// The fsync policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Appendfsync {
-    /// Before each acknowledgement
+    /// An fsync before each acknowledgement
     Always,
-    /// Each second
+    /// One fsync per second
     Everysec,
-    /// When the operating system sees fit
+    /// Writeback by the operating system only
     No,
 }
 

@@ -10,14 +10,14 @@ use trilith_tests::server::binary;
 
 use crate::options::Appendfsync;
 
-/// The options of every comparison.
+/// Options shared by the comparisons with other servers.
 #[derive(clap::Args)]
 pub struct ComparisonArgs {
     /// Servers to compare with [default: redis,valkey]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "LIST")]
     against: Vec<Competitor>,
 
-    /// Directories that contain their programs, in DIR, DIR/bin or DIR/*/bin [default: PATH]
+    /// Directories with the other servers' binaries, in DIR, DIR/bin or DIR/*/bin [default: PATH]
     #[arg(long, value_delimiter = ',', value_name = "DIRS")]
     servers: Vec<PathBuf>,
 
@@ -25,7 +25,7 @@ pub struct ComparisonArgs {
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
 
-    /// Sync policy of all servers
+    /// Fsync policy of all servers
     #[arg(long, value_enum, default_value = "everysec")]
     pub appendfsync: Appendfsync,
 }

@@ -15,26 +15,26 @@ use crate::table::Table;
 const COLUMNS: &str =
     "N W R | appendfsync | p50 | p99 | p99.9 | longest | writes/s | redirects | in circles";
 
-/// One client, a closed loop of SETs, three nodes.
+/// Options of the `quorum` benchmark: one closed-loop client that sends SETs to three nodes.
 #[derive(clap::Args)]
 pub struct Options {
-    /// How long each row is measured
+    /// Duration of each measurement
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
 
-    /// The rows, each N,W,R
+    /// Quorums to measure, each as N,W,R
     #[arg(long, num_args = 1.., default_values = ["3,1,1", "3,2,2", "3,3,1", "3,1,3"])]
     rows: Vec<Quorum>,
 
-    /// Syncing, one or more
+    /// Fsync policies, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "everysec,always")]
     appendfsync: Vec<Appendfsync>,
 
-    /// Keys written to
+    /// Number of distinct keys
     #[arg(long, default_value_t = 10_000)]
     keys: u64,
 
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
 }

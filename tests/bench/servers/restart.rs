@@ -16,14 +16,14 @@ use crate::programs::{Comparison, ComparisonArgs, Program, Setup, Topology, turn
 use crate::progress::Progress;
 use crate::table::Table;
 
-/// Restarts of one node, and of other servers.
+/// Options of the `restart` benchmark.
 #[derive(clap::Args)]
 pub struct Options {
-    /// String keys, and members of the leaderboard
+    /// Number of string keys, and of leaderboard members
     #[arg(long, default_value_t = 300_000, value_parser = value_parser!(u64).range(1..=MAX_ITEMS))]
     keys: u64,
 
-    /// Restarts of each server with string keys
+    /// Number of restarts per server with string keys
     #[arg(long, default_value_t = 3)]
     rounds: u16,
 
@@ -31,7 +31,7 @@ pub struct Options {
     #[arg(long, default_value_t = 60)]
     seconds: u64,
 
-    /// Restarts of each server after the leaderboard workload
+    /// Number of restarts per server after the leaderboard workload
     #[arg(long, default_value_t = 1)]
     leaderboard_rounds: u16,
 

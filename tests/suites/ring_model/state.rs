@@ -122,8 +122,8 @@ pub struct Observations {
     pub diverged: bool,
     /// The leaders of each term.
     pub leaders: [ReplicaSet; 8],
-    /// The maximum number of replicas that were flagged for possible data loss at once. Rule 9 tolerates one; acknowledged
-    /// writes survive fewer than W.
+    /// The peak number of replicas that were flagged at the same time (rule 9). The safety properties must hold while it is
+    /// at most 1. Acknowledged writes must also survive while it is less than W.
     pub max_flagged: u8,
     pub linearizable: bool,
 }
@@ -147,7 +147,8 @@ impl Replica {
         self.role == Role::Leader && self.ballot.term == term
     }
 
-    /// A leader serves no strong reads and changes no configuration until this holds (rule 3).
+    /// Whether an entry of the current term is committed. Until then, a leader serves no strong reads and changes no
+    /// configuration (rule 3).
     pub fn has_committed_in_its_term(&self) -> bool {
         self.log.term_at(self.commit) == self.ballot.term
     }
@@ -213,7 +214,7 @@ impl State {
         }
     }
 
-    /// Broadcasts a leader's log. The network decides which replicas receive it, and how long a prefix.
+    /// Broadcasts a leader's log. Each replica may receive any prefix of it, or nothing.
     pub fn send_append(&mut self, id: Id) {
         let leader = self.replica(id);
         self.send(Message::Append {

@@ -13,7 +13,8 @@ use crate::Result;
 const WORD_BYTES: u64 = 8;
 const MAX_COPY_BYTES: u64 = 64;
 
-/// Outlines the copies of a module with one memory. wasm-opt removes the shared functions that are not called.
+/// Adds one copy function for each length from 8 to 64 bytes, and replaces each `memory.copy` of such a constant length with
+/// a call. The module must have exactly one memory. wasm-opt later removes the unused functions.
 pub fn outline_copies(module: &mut Module) -> Result<()> {
     let memory = module.get_memory_id()?;
     let shared =

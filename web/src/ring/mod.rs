@@ -38,9 +38,9 @@
 //!
 //! | method | description |
 //! |---|---|
-//! | `ask(node, args, consistency?)` | sends a command such as `["SET", key, value]` (strings or bytes) and returns the request ID; `consistency` is `{w?, r?, weak?}` |
-//! | `explain(node, args)` | like `ask`, under EXPLAIN |
-//! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform_key"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
+//! | `ask(node, words, how?)` | sends the command `words`, such as `["SET", key, value]` (strings or bytes), and returns the request ID; `how` is the consistency, `{w?, r?, weak?}` |
+//! | `explain(node, words)` | like `ask`, under EXPLAIN |
+//! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
 //! | `kill(node, power?)` | kills the process; with `power`, unsynced data is lost |
 //! | `restart(node)` | starts a node, killing it first if it is running |
 //! | `pause(node)`, `resume(node)` | suspends and resumes the process |
@@ -107,7 +107,7 @@
 //! one of the last 2,000 non-heartbeat packets, otherwise `undefined`.
 //!
 //! `inspect(node)`: see [`NodeView`](trilith_sim::live::NodeView), its fields in camelCase; `setting()`: see
-//! [`Setting`](trilith_sim::live::Setting); `check()`: see [`Verdict`](trilith_sim::live::Verdict). An `Option`
+//! [`RingSettings`](trilith_sim::live::RingSettings); `check()`: see [`Verdict`](trilith_sim::live::Verdict). An `Option`
 //! without a value is `null`.
 //!
 //! `script()` returns a script that reproduces the run so far, short enough for a URL. `traceHash()` is the same for

@@ -21,7 +21,7 @@ pub struct Handshake {
     pub omits_keys: bool,
     /// Whether the snapshot is to omit function libraries.
     pub omits_libraries: bool,
-    /// The RDB version that the replica supports, if its options reveal its server version.
+    /// The RDB version that the replica supports, if it can be inferred from the replica's options.
     pub rdb_version: Option<u16>,
 }
 
@@ -72,7 +72,7 @@ impl Handshake {
             b"rdb-filter-only" => {
                 return Err(option_error("Unsupported rdb-filter-only option", value));
             }
-            // Hints from newer servers, which load the usual snapshot as well.
+            // Newer replicas send these options. They can be ignored, because those replicas also load an ordinary RDB file.
             b"version" | b"rdb-no-compress" | b"rdb-no-checksum" => {}
             _ => return Err(option_error("Unrecognized REPLCONF option", name)),
         }
@@ -84,7 +84,7 @@ fn option_error(error: &str, arg: &[u8]) -> Reply {
     Reply::Error(format!("ERR {error}: {}", arg[..arg.len().min(128)].escape_ascii()).into())
 }
 
-/// Returns the offset in a request, if it is REPLCONF ACK.
+/// Returns the replication offset of a REPLCONF ACK request, or `None` for any other request.
 pub fn acknowledged_offset(args: &[Bytes]) -> Option<u64> {
     let [command, option, offset, ..] = args else {
         return None;

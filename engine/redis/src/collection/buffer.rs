@@ -247,7 +247,7 @@ impl Buffer {
         chunks.prefetch(&keys)
     }
 
-    /// See [`Chunks::hint`].
+    /// Hints that two chunks are about to be read, so that their CPU cache misses overlap. Loads nothing from disk.
     pub(super) fn hint(&self, chunks: &dyn Chunks, numbers: [u64; 2]) {
         if let [Some(one), Some(other)] = numbers.map(|number| self.chunk_key(number)) {
             chunks.hint([one, other]);
@@ -354,8 +354,8 @@ impl Buffer {
     }
 }
 
-/// If the header has the optional `detached` part, returns the prefix before it, which pruning does not change, and whether
-/// anything is left to prune.
+/// Returns the part of a header before `detached`, which pruning does not change, and whether any subtree remains to be
+/// pruned. Returns `None` if the header has no `detached` field.
 #[inline]
 pub(crate) fn parse_detached(header: &[u8]) -> Option<(&[u8], bool)> {
     let mut decoder = Decoder::new(header);

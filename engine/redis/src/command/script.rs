@@ -184,7 +184,7 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
         self.state.changes().writes().len() + self.state.summary.message_count
     }
 
-    /// See [`State::event_offset`].
+    /// Returns the offset at which the next keyspace event will be recorded.
     pub fn event_offset(&self) -> usize {
         self.state.event_offset()
     }

@@ -82,7 +82,7 @@ impl Identity {
         self.credential != Credential::None || self.user.allows_anonymous()
     }
 
-    /// Keeps a connection authenticated after it has edited the users itself.
+    /// Marks the connection as authenticated, so that its own change to the users does not lock it out.
     pub fn keep_authenticated(&mut self) {
         self.credential = Credential::Password;
     }
@@ -111,7 +111,8 @@ impl AccessControl {
         Some(subcommand_error(spec, args).map_or(rejection, Rejection::Invalid))
     }
 
-    /// Checks the user's permissions, and returns the denial, if any. `args` may belong to an equivalent command.
+    /// Checks the user's permissions for the command `spec` and for the keys and channels in `args`. Returns the denial, if
+    /// any. `args[0]` need not name `spec`: EXEC rebuilds `args` from a parsed command, which may yield an equivalent one.
     pub fn check_permissions(
         &self,
         identity: &Identity,

@@ -97,7 +97,7 @@ named_enum! {
     /// The key distribution of a load.
     #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
     pub enum Pattern {
-        /// `uniform_key`: all keys are equally likely.
+        /// `uniform`: all keys are equally likely.
         #[default]
         Uniform => "uniform",
         /// `hot`: half of the requests use the first key, and the rest are uniform.

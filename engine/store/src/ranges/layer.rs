@@ -40,7 +40,7 @@ pub struct Ranges<M> {
     pub(super) is_reclaiming: AtomicBool,
     /// A copy of [`Settings::single_range`].
     pub(super) single_range: AtomicBool,
-    /// See [`RangeDb::set_log_retention`](super::RangeDb::set_log_retention).
+    /// The number of WAL bytes to retain after a flush, for reads of old log entries.
     pub(super) log_retention: AtomicU64,
     /// The last WAL segment whose creation triggered a flush to free old segments.
     last_flush_trigger: AtomicU64,
@@ -117,7 +117,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         })
     }
 
-    /// A later record may truncate any entry, so none is committed until the whole WAL is read.
+    /// Buffers a record. No entry is committed until the whole WAL is read, because a later record may truncate it.
     fn replay(
         &self,
         replay: &mut RangesReplay,
@@ -190,7 +190,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         });
     }
 
-    /// Waits for a flush even after replay: a node's writers may have logged more entries at once than fit in memory.
+    /// Stalls the apply until a flush frees memory, during and after replay: a node may log more entries at once than fit.
     #[inline]
     fn check_memory(core: &RangeCore<S, R, M>) -> Option<Result<()>> {
         if !apply::must_stall(core) {
@@ -204,7 +204,8 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             return Some(Err(Error::new(ErrorKind::Closed, "applying", detail)));
         }
         let wal = core.wal.lock();
-        // Opening waits for free space, but not for a failing disk, nor for a WAL repair, which begins only after replay.
+        // During replay, a failed flush fails the opening of the store. The exception is a full disk, for which replay
+        // waits, unless the WAL needs a repair: that would begin only after replay.
         if core.wal.is_replaying()
             && let Some(error) = core.context.counters.error_of(FLUSH)
             && (error.kind() != ErrorKind::Full || wal.is_repairing())
@@ -215,7 +216,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         wal.check_not_broken().err().map(Err)
     }
 
-    /// The flush waits for exact key counts, and only the holder of the apply lock can correct them.
+    /// Corrects the key counts. The flush waits for exact counts, and only the holder of the apply lock can correct them.
     fn before_stall(core: &RangeCore<S, R, M>) -> impl Future<Output = Result<()>> + MaybeSend {
         Box::pin(blind_writes::recount_locked(core))
     }
@@ -289,7 +290,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
 
     /// Records the WAL failure in the manifest. If that fails too, the next opening treats it like a crash.
     async fn on_log_failure(core: &RangeCore<S, R, M>, error: &Error) {
-        // No acknowledged entry was lost, and the next opening would have no space to rewrite the WAL.
+        // Do not record a full storage: no acknowledged entry was lost, and the next opening could not rewrite the WAL.
         if error.kind() == ErrorKind::Full && core.keeps_reserve() {
             return;
         }

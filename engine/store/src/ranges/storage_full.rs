@@ -22,7 +22,7 @@ const REFILL_DELAY: Duration = Duration::from_millis(200);
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// See [`Layer::truncate_log`](crate::db::Layer::truncate_log).
+/// Repairs a full WAL by truncating it to its durable prefix. Returns `false` if it must be rewritten instead.
 pub(super) async fn truncate_wal<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     cause: &Error,
@@ -98,7 +98,7 @@ async fn poll_repair<S: Storage, R: Runtime, M: Machine>(
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// See [`Storage::keeps_reserve`].
+    /// Whether the store reserves space, so that it can still be opened and accept deletes when the storage is full.
     #[inline]
     pub fn keeps_reserve(&self) -> bool {
         self.core.keeps_reserve()

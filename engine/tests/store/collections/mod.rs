@@ -15,7 +15,8 @@ use trilith_store::sim::TestRuntime;
 use super::support::node::{Node, command};
 use model::{DATABASES, Key, Model, Operation};
 
-/// The minimum third byte of the internal key of a chunk, or of a marker for a collection that awaits garbage collection.
+/// The tag (third byte) of a garbage marker's internal key. Chunks have higher tags, so every record with this tag or a
+/// higher one must be gone once all collections have been deleted and swept.
 const GARBAGE_TAG: u8 = 33;
 
 async fn open(storage: &FaultyStorage, runtime: &TestRuntime) -> Node {
@@ -82,8 +83,8 @@ async fn compare_with_model(node: &Node, model: &Model) -> Result<(), String> {
     run(node, &Vec::from_iter(reads.chain(sizes))).await
 }
 
-/// Runs random commands, and may abandon the last in flight. If so, returns the model from before that command; otherwise
-/// the current model.
+/// Runs random commands, and may cancel the last one in flight. Returns the model from before the cancelled command, or the
+/// current model if all completed.
 async fn run_workload(
     node: &Node,
     runtime: &TestRuntime,

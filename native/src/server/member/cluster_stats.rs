@@ -58,7 +58,7 @@ impl ClusterStats {
         }
     }
 
-    /// Returns the fields of INFO's `PsyncState` section that follow the role.
+    /// Returns the fields of INFO's `Replication` section that follow the role.
     pub fn replication_fields(&self) -> Vec<(&'static str, String)> {
         let quorum = self.quorum;
         let lines: [(_, u64); _] = [

@@ -32,7 +32,7 @@ pub fn journal(bytes: &[u8]) -> bool {
     !parse_journal(bytes).is_empty()
 }
 
-/// Whether `bytes` decode as a reply to `RING BACKUP PASSWORDLESS`.
+/// Whether `bytes` decode as a reply to `RING BACKUP OPEN`.
 pub fn header(bytes: &[u8]) -> bool {
     serde_json::from_slice::<RangeHeader>(bytes).is_ok()
 }

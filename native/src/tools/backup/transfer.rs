@@ -30,7 +30,7 @@ pub enum TransferError {
     Local(CliError),
 }
 
-/// The reply to `RING BACKUP PASSWORDLESS`, which describes a snapshot of a range.
+/// The reply to `RING BACKUP OPEN`, which describes a snapshot of a range.
 #[derive(Deserialize)]
 pub struct RangeHeader {
     pub range: u32,

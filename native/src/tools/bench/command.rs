@@ -55,7 +55,7 @@ pub struct BenchArgs {
     pub json: bool,
 }
 
-/// Measurements that need a node, or processes of their own.
+/// The subcommands of `trilith bench`: benchmarks that need a node or child processes.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum BenchCommand {
     /// Measure the time to first reply when restarting after `kill -9` with full memtables.
@@ -64,7 +64,7 @@ pub enum BenchCommand {
     Collections(super::collections::CollectionsArgs),
 }
 
-/// The sizes of a measurement, shared with tests/bench/embedded.
+/// Options for the size of the workload, shared with tests/bench/embedded.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SizeArgs {
     /// Number of keys in the data set.

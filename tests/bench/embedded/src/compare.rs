@@ -9,10 +9,10 @@ use trilith_server::tools::bench::{PhaseReport, Workload, report};
 use crate::child::{EngineProcess, Setup};
 use crate::engines::Engine;
 
-/// Run the same workloads on every engine and compare.
+/// Comparison of the engines under the same workloads.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CompareArgs {
-    /// The engines; the others are measured against the first.
+    /// Engines to compare; the first is the baseline.
     #[arg(
         long,
         value_delimiter = ',',
@@ -21,7 +21,7 @@ pub struct CompareArgs {
     )]
     pub engines: Vec<Engine>,
 
-    /// The workloads, in this order.
+    /// Workloads, in execution order.
     #[arg(
         long,
         value_delimiter = ',',
@@ -30,7 +30,7 @@ pub struct CompareArgs {
     )]
     pub workloads: Vec<Workload>,
 
-    /// Run everything with each of these numbers of threads.
+    /// Thread counts, with one full comparison for each.
     #[arg(
         long,
         value_delimiter = ',',
@@ -39,22 +39,22 @@ pub struct CompareArgs {
     )]
     pub threads: Vec<usize>,
 
-    /// How often each workload is run on each engine, in turn.
+    /// Number of runs of each workload on each engine.
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
 
-    /// Let engines count log and table bytes apart. It costs RocksDB some speed, so measure that apart.
+    /// Separate byte counts for WAL and SSTable writes. They slow RocksDB down, so measure throughput in another run.
     #[arg(long)]
     pub statistics: bool,
 
     #[command(flatten)]
     pub size: SizeArgs,
 
-    /// Where the stores go: a new directory if not given. Removed at the end.
+    /// Directory for the stores, which are removed at the end [default: a new directory].
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 
-    /// Print the median phases as lines of JSON.
+    /// JSON output, with one line for the median run of each workload and engine.
     #[arg(long)]
     pub json: bool,
 }

@@ -11,7 +11,7 @@ use crate::raw_file::RawFile;
 use crate::redb_target::Redb;
 use crate::rocksdb::RocksDb;
 
-/// A store that can be measured.
+/// A storage engine to benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Engine {
@@ -19,7 +19,7 @@ pub enum Engine {
     Rocksdb,
     Fjall,
     Redb,
-    /// write(2) to the end of a file: the floor under every write.
+    /// Plain appends to a file with write(2): a lower bound on the cost of a write.
     #[serde(rename = "bare")]
     #[value(name = "bare")]
     RawFile,

@@ -25,34 +25,34 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 const LIGHT_LOAD_KEYS: u64 = 100_000;
 
-/// Three nodes under light load, one of which dies in each round.
+/// Options of the `failover` benchmark: three nodes under light load, with one node failure per round.
 #[derive(clap::Args)]
 pub struct Options {
-    /// How often a node dies
+    /// Number of node failures for each fsync policy
     #[arg(long, default_value_t = 20)]
     rounds: usize,
 
-    /// Stop nodes with SIGTERM in place of killing them
+    /// Planned shutdowns (SIGTERM) instead of kills
     #[arg(long)]
     planned: bool,
 
-    /// Syncing, one or more
+    /// Fsync policies, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "everysec,always")]
     appendfsync: Vec<Appendfsync>,
 
-    /// N,W,R
+    /// Replication factor, write quorum and read quorum, as N,W,R
     #[arg(long, default_value = "3,2,2")]
     quorum: Quorum,
 
-    /// Clients of the light load
+    /// Number of clients in the background load
     #[arg(long, default_value_t = 4)]
     clients: usize,
 
-    /// What they write together
+    /// Total write rate of the background load
     #[arg(long, default_value_t = 1_000)]
     writes_per_second: u32,
 
-    /// With --planned: how long a writer of a range rests between two writes
+    /// Pause between the writes of each range's writer, in milliseconds (with --planned)
     #[arg(long, default_value_t = 10)]
     pause_ms: u64,
 }

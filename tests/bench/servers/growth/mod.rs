@@ -32,50 +32,50 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest time for which the load runs before the first phase, to warm up caches and queues.
 const WARM_UP: Duration = Duration::from_secs(3);
 
-/// Two nodes join and leave while clients write.
+/// Options of the `growth` benchmark: nodes that join and leave under a write load.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Keys that are there from the start
+    /// Number of preloaded keys
     #[arg(long, default_value_t = 1_000_000)]
     keys: u32,
 
-    /// Writes, sent at their times whether or not others were answered
+    /// Write rate of the open-loop load
     #[arg(long, default_value_t = 10_000)]
     writes_per_second: u32,
 
-    /// Bytes of a value
+    /// Value size in bytes
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
 
-    /// How many nodes there are at first
+    /// Initial number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: usize,
 
-    /// How many nodes join, and leave again
+    /// Number of nodes that join and then leave
     #[arg(long, default_value_t = 2)]
     join: usize,
 
-    /// How long the load runs before anything moves, and after
+    /// Duration of each steady phase: before the joins, after them, and after the drains
     #[arg(long, default_value_t = 20.0)]
     calm_seconds: f64,
 
-    /// Connections to each node: one, as client libraries that pipeline have it
+    /// Connections per node; client libraries that pipeline use one
     #[arg(long, default_value_t = 1)]
     connections: usize,
 
-    /// Threads of each node: all nodes share this machine
+    /// Threads per node; all nodes share this machine
     #[arg(long, default_value_t = 1)]
     threads: usize,
 
-    /// Syncing
+    /// Fsync policy
     #[arg(long, value_enum, default_value = "everysec")]
     appendfsync: Appendfsync,
 
-    /// N,W,R
+    /// Replication factor, write quorum and read quorum, as N,W,R
     #[arg(long, default_value = "3,2,2")]
     quorum: Quorum,
 
-    /// Values that are read at the end
+    /// Number of values to verify at the end
     #[arg(long, default_value_t = 100_000)]
     sample: usize,
 }

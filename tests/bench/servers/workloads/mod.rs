@@ -30,30 +30,30 @@ const DEFAULT_KEYS: u64 = 300_000;
 /// With `--memory-mib`, the ratio of the string data's size to the memory budget.
 const DATA_TO_MEMORY_RATIO: u64 = 10;
 
-/// Application workloads on Trilith and on other servers.
+/// Options of the `workloads` benchmark.
 #[derive(clap::Args)]
 pub struct Options {
     /// Workloads to run [default: all]
     #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = workload_names())]
     only: Vec<String>,
 
-    /// Turns of each server per workload
+    /// Number of runs of each workload on each server
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u16).range(1..))]
     rounds: u16,
 
-    /// Length of a turn, in milliseconds
+    /// Duration of one run, in milliseconds
     #[arg(long, default_value_t = 1_500, value_parser = value_parser!(u64).range(1..))]
     turn_ms: u64,
 
-    /// Keys, or elements of all collections together [default: 300000, or ten times what fits in --memory-mib]
+    /// Number of keys, or total number of collection elements [default: 300000, or ten times what fits in --memory-mib]
     #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_ITEMS))]
     keys: Option<u64>,
 
-    /// Memory budget in MiB, to measure with more data than memory; compares with Kvrocks only
+    /// Memory budget in MiB, for a comparison with Kvrocks on more data than memory
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(8..=8_192))]
     memory_mib: Option<u64>,
 
-    /// State of the page cache at the start of each turn
+    /// State of the page cache at the start of each run
     #[arg(
         long,
         value_name = "STATE",
@@ -62,15 +62,15 @@ pub struct Options {
     )]
     page_cache: PageCache,
 
-    /// Compare three nodes (N W R 3 2 2) with Redis and two asynchronous replicas; skips multi-slot workloads
+    /// Three nodes (N W R 3 2 2) against Redis with two asynchronous replicas, without the multi-slot workloads
     #[arg(long, conflicts_with = "memory_mib")]
     cluster: bool,
 
-    /// As --cluster, but in standalone mode, with all workloads, and with all clients at one node
+    /// Node that all clients connect to, in a comparison like --cluster but in standalone mode and with all workloads
     #[arg(long, value_name = "NODE", conflicts_with_all = ["memory_mib", "cluster"])]
     standalone: Option<Role>,
 
-    /// Write a chart of the throughput ratios to this SVG file
+    /// SVG file for a chart of the throughput ratios
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
 

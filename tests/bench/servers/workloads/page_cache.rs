@@ -9,9 +9,9 @@ use std::path::Path;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum PageCache {
-    /// All files are in the page cache
+    /// All data files in the page cache
     Warm,
-    /// No file is (Linux only)
+    /// No data files in the page cache (Linux only)
     Cold,
 }
 

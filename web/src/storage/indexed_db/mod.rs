@@ -132,7 +132,7 @@ impl IndexedDb {
         }))
     }
 
-    /// See [`WebStorage::abandon`](super::WebStorage::abandon).
+    /// Closes the connection and releases the lock, as if the process had ended. Pending calls fail.
     pub fn abandon(&self) {
         let detail = "the storage has been released";
         let error = Error::new(ErrorKind::Closed, "accessing the store", detail);

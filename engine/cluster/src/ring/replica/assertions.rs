@@ -1,7 +1,7 @@
 //! Setters of the commit index and the vote, with the assertions that release builds keep.
 //!
-//! A failure aborts the server, which is better than a replica that continues with wrong data. Each assertion therefore
-//! depends only on a condition that its callers test locally, never on the good behaviour of a peer.
+//! A failed assertion aborts the server, so that a replica never continues with wrong data. A faulty peer must not be able
+//! to trigger one, so each asserts only a condition that its callers have checked locally.
 
 use super::{Mutation, Replica};
 use crate::ring::ids::{Index, NodeId, Term};
@@ -14,11 +14,12 @@ impl Replica {
         self.commit = upto;
     }
 
-    /// Marks the entries from `from` on as uncommitted, because the leader has different ones.
+    /// Lowers the commit index to below `from`, where this replica's log conflicts with the leader's.
     ///
-    /// A leader can lack committed entries if the quorums allow lost writes (W + E <= N), after an election by replicas
-    /// that had lost entries, and after `recover`. A follower cannot distinguish these cases from a bug. It can discard such
-    /// entries only until it starts to apply them, and after that must mark itself void, that is, diverged (rule 10).
+    /// Unlike in Raft, a leader can lack committed entries: if the quorums allow lost writes (W + E <= N), if its voters had
+    /// lost entries, or after `trilith cluster recover`. A follower cannot distinguish these cases from a bug, so it accepts
+    /// the conflict. It must not have started to apply the revoked entries. If it has, its state has diverged, and the
+    /// caller must mark it void instead (rule 10).
     pub(super) fn revoke_commit(&mut self, from: Index) {
         if self.has_mutation(Mutation::KeepDiverged) {
             self.applying = self.applying.min(from - 1);

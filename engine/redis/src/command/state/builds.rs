@@ -124,7 +124,7 @@ impl State<'_> {
             return Ok(Box::new(|_: &dyn Chunks| Ok(None)));
         };
         let context = self.unseeded_context(self.namespace(key));
-        collection::pages(value.kind, context, value.into_collection())
+        collection::pages(value.kind, context, value.into_stored())
     }
 
     /// Returns the value that the host has built for this plan. If there is none, requests the build and aborts the run.

@@ -110,7 +110,7 @@ impl State<'_> {
             Some(value) => {
                 (target.origin, target.deadline_ms) = (Origin::Existing, value.deadline_ms);
                 target.original = Some(OldRecord::of(&value));
-                C::open(context, value.into_collection())?
+                C::open(context, value.into_stored())?
             }
         };
         let expiring = collection.hide_expired(self, self.scope.now_ms)?;
@@ -307,7 +307,7 @@ impl State<'_> {
             Quota::Memory(_) => usize::MAX,
             Quota::SavedBytes(bytes) => bytes,
         };
-        let stored = value.into_collection();
+        let stored = value.into_stored();
         let copy = collection::copy(kind, self, from, stored, to, max_bytes, &mut next_id)?;
         let copy = copy.ok_or_else(|| quota.error_reply())?;
         if copy.record.as_ref().is_some_and(|record| record.is_large) {
@@ -324,7 +324,7 @@ impl State<'_> {
         value: &Value,
         to: &Bytes,
     ) -> Result<bool, Stop> {
-        let header = value.clone().into_collection();
+        let header = value.clone().into_stored();
         let bytes = match value.kind {
             Type::String => self.string_of(namespace, value.clone())?.len(),
             _ => header.total_bytes(),

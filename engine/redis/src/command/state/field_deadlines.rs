@@ -36,7 +36,7 @@ impl Value {
             namespace,
             ..Context::default()
         };
-        let hash = Hash::open(context, self.clone().into_collection())?;
+        let hash = Hash::open(context, self.clone().into_stored())?;
         let last_ms = hash.last_deadline_ms(chunks)?;
         Ok(last_ms.map(|last_ms| (last_ms, hash.len())))
     }

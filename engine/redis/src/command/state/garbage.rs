@@ -86,7 +86,7 @@ impl State<'_> {
             && let Some(id) = value.id().filter(|_| value.needs_pruning())
         {
             let context = self.unseeded_context(namespace);
-            let saved = collection::prune(value.kind, self, context, value.into_collection())?;
+            let saved = collection::prune(value.kind, self, context, value.into_stored())?;
             self.put_chunks(namespace, id, saved.chunks);
             if let Some(header) = saved.record {
                 self.changes

@@ -75,7 +75,7 @@ impl State<'_> {
         namespace: Namespace,
         value: Value,
     ) -> Result<ByteString, Abort> {
-        let string = ByteString::open(self.unseeded_context(namespace), value.into_collection())?;
+        let string = ByteString::open(self.unseeded_context(namespace), value.into_stored())?;
         self.allow_value(string.bytes());
         Ok(string)
     }

@@ -99,7 +99,7 @@ impl Value {
         })
     }
 
-    pub(in crate::command) fn into_collection(self) -> StoredValue {
+    pub(in crate::command) fn into_stored(self) -> StoredValue {
         StoredValue {
             bytes: self.bytes,
             is_large: self.is_large,

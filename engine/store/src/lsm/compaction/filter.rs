@@ -27,7 +27,6 @@ pub enum Decision {
 #[derive(Clone, Debug)]
 pub struct RecordFilter {
     snapshots: Vec<u64>,
-    /// See [`FilterRules::expire_at_ms`].
     expire_at_ms: u64,
     zero_seqs: bool,
     deletes: RangeDeletes,

@@ -7,7 +7,7 @@
 //!
 //! A key's hash (`record::hash_key`) selects one line and six bits in it. With `high` and `low` as its upper and lower 32
 //! bits, and `p = high * blocks`, the block is `p >> 32` and the line in it is `((p & 0xffff_ffff) * lines per block) >>
-//! 32`. For delegate of the six bits, `low` is multiplied again by 0x9e3779b9 (mod 2^32); the product's upper nine bits are the
+//! 32`. For each of the six bits, `low` is multiplied again by 0x9e3779b9 (mod 2^32); the product's upper nine bits are the
 //! bit's index in the line, counted from the lowest bit of its first byte.
 //!
 //! A lookup thus reads one cache line of one block. There are no false negatives.

@@ -151,7 +151,7 @@ impl fmt::Debug for OpenBackup {
     }
 }
 
-/// The reply to `RING BACKUP PASSWORDLESS`.
+/// The reply to `RING BACKUP OPEN`.
 #[derive(Serialize)]
 struct BackupHeader {
     range: RangeId,
@@ -180,7 +180,7 @@ impl OpenBackup {
         sleep_until(self.expires_at).await;
     }
 
-    /// Returns the reply to `RING BACKUP PASSWORDLESS`.
+    /// Returns the reply to `RING BACKUP OPEN`.
     pub fn header(&self) -> Reply {
         let Position { at, time_ms } = self.backup.position();
         let changed = self.backup.last_change();

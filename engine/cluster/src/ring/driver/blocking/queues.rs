@@ -77,7 +77,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// See [`Permit::denial`]. Must not be called while the queues are locked.
+    /// Returns the error reply if the command is no longer permitted. Must not be called while the queues are locked.
     pub(super) fn denial(&self) -> Option<Reply> {
         self.permit.as_ref()?.denial()
     }

@@ -12,8 +12,8 @@ use crate::record::{Kind, hash_key};
 use crate::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
-    /// See [`Db::try_get`](crate::Db::try_get). `is_alive` checks the key's metadata, or returns `None` to defer to a
-    /// caller that can wait.
+    /// Looks up `key` without waiting, like [`Db::try_get`](crate::Db::try_get). `is_alive` checks the key's metadata, or
+    /// returns `None` to defer to a caller that can wait.
     #[inline]
     pub(crate) fn try_get(
         &self,

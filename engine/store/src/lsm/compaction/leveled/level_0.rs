@@ -11,7 +11,7 @@ use crate::sorted::sort_short;
 const SMALL_LEVEL_0_RATIO: u64 = 4;
 
 impl Picker<'_> {
-    /// Picks a trivial move for the level 0 tables that overlap nothing, once level 0 has `l0_trigger` tables.
+    /// Picks a trivial move for the level 0 tables that overlap nothing, once level 0 has `l0_tables` tables.
     pub(super) fn move_level_0(&self) -> Option<Compaction> {
         let tables = self.levels.tables(0);
         if tables.len() < self.options.l0_tables || self.any_busy(tables) {
