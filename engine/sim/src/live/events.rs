@@ -39,7 +39,7 @@ named_enum! {
         Configured = 22 => "configured",
         SnapshotStarted = 23 => "snapshot-started",
         SnapshotInstalled = 24 => "snapshot-installed",
-        Amnesiac = 25 => "amnesiac",
+        LossFlagSet = 25 => "amnesiac",
         AmnesiaEnded = 26 => "remembered",
         Diverged = 27 => "diverged",
         Recovered = 28 => "recovered",
@@ -146,7 +146,7 @@ pub(super) fn row_of(
         Event::ConfigChanged { at, .. } => (Kind::Configured, 0, at),
         Event::SnapshotStarted { at, .. } => (Kind::SnapshotStarted, at.term, at.index),
         Event::SnapshotInstalled { at } => (Kind::SnapshotInstalled, at.term, at.index),
-        Event::LossFlagSet => (Kind::Amnesiac, 0, 0),
+        Event::LossFlagSet => (Kind::LossFlagSet, 0, 0),
         Event::LossFlagCleared => (Kind::AmnesiaEnded, 0, 0),
         Event::Diverged { last_common, .. } => {
             (Kind::Diverged, last_common.term, last_common.index)

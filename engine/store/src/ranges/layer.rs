@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             tracing::warn!(
                 "{cause}; in a cluster, this node's replicas do not count towards quorums until they catch up"
             );
-            table.mark_amnesiac();
+            table.set_loss_flag();
         }
         let next = Settings {
             // Until the WAL is synced, it may still have unsynced entries from the previous run.

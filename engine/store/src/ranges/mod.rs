@@ -61,7 +61,7 @@ pub use submission::{Submission, SubmissionState};
 type RangeCore<S, R, M> = Core<S, R, Ranges<M>>;
 
 /// Hard state flag: the replica may have lost log entries. The store sets it on opening.
-pub const AMNESIAC: u32 = 1;
+pub const LOSS_FLAG: u32 = 1;
 
 /// Term, vote and flags of a range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,19 +8,19 @@ use crate::ring::ids::{LogId, NodeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
-use trilith_store::ranges::{AMNESIAC, EntryMeta, LogOperation, StoredHardState, StoredRange};
+use trilith_store::ranges::{LOSS_FLAG, EntryMeta, LogOperation, StoredHardState, StoredRange};
 
 /// The bit of [`HardState::void`] in the stored flags.
 const VOID: u32 = 2;
 
 pub(super) fn stored_hard_state(state: &HardState) -> StoredHardState {
-    let amnesiac = if state.flagged { AMNESIAC } else { 0 };
+    let flagged = if state.flagged { LOSS_FLAG } else { 0 };
     let void = if state.void { VOID } else { 0 };
     StoredHardState {
         version: 0,
         term: state.term,
         vote: state.vote.map(|node| node.0),
-        flags: amnesiac | void,
+        flags: flagged | void,
     }
 }
 
@@ -28,7 +28,7 @@ fn hard_state(stored: &StoredHardState) -> HardState {
     HardState {
         term: stored.term,
         vote: stored.vote.map(NodeId),
-        flagged: stored.flags & AMNESIAC != 0,
+        flagged: stored.flags & LOSS_FLAG != 0,
         void: stored.flags & VOID != 0,
     }
 }

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::apply_batch::RangeProgress;
 use super::{
-    AMNESIAC, Counts, EntryMeta, LogOperation, LogProgress, RangeStatus, StoredRange,
+    LOSS_FLAG, Counts, EntryMeta, LogOperation, LogProgress, RangeStatus, StoredRange,
     no_such_range, out_of_order,
 };
 use crate::db::Entry;
@@ -125,11 +125,11 @@ impl RangeTable {
     }
 
     /// Flags every live replica as one that may have lost entries.
-    pub(super) fn mark_amnesiac(&mut self) {
+    pub(super) fn set_loss_flag(&mut self) {
         for state in self.ranges.values_mut().filter(|state| !state.destroyed) {
             self.hard_state_version += 1;
             state.hard_state.version = self.hard_state_version;
-            state.hard_state.flags |= AMNESIAC;
+            state.hard_state.flags |= LOSS_FLAG;
         }
     }
 

@@ -9,7 +9,7 @@ use super::state::RangeState;
 use crate::db::wal::{PendingEntry, split_atomic_record};
 use crate::db::{Content, Entry};
 use crate::log::{LogKind, ReplayedRecord};
-use crate::ranges::{AMNESIAC, EntryMeta, Machine, StoredHardState};
+use crate::ranges::{LOSS_FLAG, EntryMeta, Machine, StoredHardState};
 use crate::{Error, ErrorKind, Result};
 
 const ERROR_CONTEXT: &str = "replaying the WAL";
@@ -32,7 +32,7 @@ struct CommittedEntry {
 impl Replay {
     pub fn new(machine: &impl Machine, mut table: RangeTable) -> Self {
         for (&range, state) in &mut table.ranges {
-            let is_eligible = state.hard_state.flags & !AMNESIAC == 0 && !state.destroyed;
+            let is_eligible = state.hard_state.flags & !LOSS_FLAG == 0 && !state.destroyed;
             let (node, configuration) = (state.node, &state.config.1);
             state.is_sole_voter =
                 is_eligible && machine.is_sole_voter(range, node, state.incarnation, configuration);
