@@ -240,7 +240,7 @@ fn a_restore_of_a_cluster_reports_what_it_skips() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     stop(converged_cluster(3, root.path(), "source")?)?;
     for node in 0..3 {
-        let archive = node_dir(root.path(), "source", node).join("archive");
+        let archive = node_dir(root.path(), "source", node).join("archive/appendonlydir");
         let files = fs::read_dir(archive)?.map(|entry| entry.unwrap().path());
         let logs = files.filter(|file| to_str(file).ends_with(".incr.aof"));
         let mut log = fs::File::options().append(true).open(logs.max().unwrap())?;
