@@ -8,7 +8,7 @@ use crate::ring::ids::{LogId, NodeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
-use trilith_store::ranges::{LOSS_FLAG, EntryMeta, LogOperation, StoredHardState, StoredRange};
+use trilith_store::ranges::{EntryMeta, LOSS_FLAG, LogOperation, StoredHardState, StoredRange};
 
 /// The bit of [`HardState::void`] in the stored flags.
 const VOID: u32 = 2;

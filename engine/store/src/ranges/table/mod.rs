@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::apply_batch::RangeProgress;
 use super::{
-    LOSS_FLAG, Counts, EntryMeta, LogOperation, LogProgress, RangeStatus, StoredRange,
+    Counts, EntryMeta, LOSS_FLAG, LogOperation, LogProgress, RangeStatus, StoredRange,
     no_such_range, out_of_order,
 };
 use crate::db::Entry;

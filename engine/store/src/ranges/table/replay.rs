@@ -9,7 +9,7 @@ use super::state::RangeState;
 use crate::db::wal::{PendingEntry, split_atomic_record};
 use crate::db::{Content, Entry};
 use crate::log::{LogKind, ReplayedRecord};
-use crate::ranges::{LOSS_FLAG, EntryMeta, Machine, StoredHardState};
+use crate::ranges::{EntryMeta, LOSS_FLAG, Machine, StoredHardState};
 use crate::{Error, ErrorKind, Result};
 
 const ERROR_CONTEXT: &str = "replaying the WAL";
