@@ -86,6 +86,7 @@ impl MemoryLog {
     }
 
     /// The entries in memory that follow an index.
+    #[cfg(not(target_os = "unknown"))] // Only the invariant checks need it.
     pub(super) fn entries_after(&self, index: Index) -> impl Iterator<Item = &Arc<Entry>> {
         self.entries
             .iter()

@@ -22,8 +22,8 @@ mod gate;
 mod handover;
 mod incoming;
 mod ownership;
-// Omitted from the WebAssembly modules, which have a size budget.
 mod accessors;
+// Omitted from the WebAssembly modules, which have a size budget.
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
 mod leadership;
