@@ -243,7 +243,8 @@ fn a_restore_of_a_cluster_reports_what_it_skips() -> io::Result<()> {
         let archive = node_dir(root.path(), "source", node).join("archive/appendonlydir");
         let files = fs::read_dir(archive)?.map(|entry| entry.unwrap().path());
         let logs = files.filter(|file| to_str(file).ends_with(".incr.aof"));
-        let mut log = fs::File::options().append(true).open(logs.max().unwrap())?;
+        let newest = logs.max_by_key(|file| (file.as_os_str().len(), file.clone()));
+        let mut log = fs::File::options().append(true).open(newest.unwrap())?;
         log.write_all(&encode(&["BF.ADD", "filter", "item"]))?;
     }
     let mut restore = cli::restore(&root.path().join("source"), &root.path().join("into"));

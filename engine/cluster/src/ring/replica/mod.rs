@@ -9,6 +9,7 @@
 //! Each step buffers log records. [`Replica::flush`] emits them after a batch of inputs, so that many writes share one
 //! append and one message to each follower.
 
+mod accessors;
 mod appends;
 mod apply;
 mod assertions;
@@ -22,7 +23,6 @@ mod gate;
 mod handover;
 mod incoming;
 mod ownership;
-mod accessors;
 // Omitted from the WebAssembly modules, which have a size budget.
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
