@@ -75,7 +75,7 @@ pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
 pub(super) use victims::{ClockHand, Victim};
 
-/// The commands of [`LocalEntry`]s and their replies, which are complete once the append is [finished](RangeDb::finish).
+/// The commands of [`LocalEntry`]s and their replies, which are complete after [`RangeDb::await_applied`].
 pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, CommandMachine>;
 
 /// A handle to a node's store of replicas. Clones share the store, whose background work ends when the last is dropped.
