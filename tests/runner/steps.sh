@@ -44,7 +44,7 @@ FULL=(
   "models/engine      cpu    3600 -                       build/server               built server | of_engine | TRILITH_FULL=1 run_programs"
 
   "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security"
-  "web/browser        timed  3000 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
+  "web/browser        timed  1800 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
   "www/browser        timed  1800 chromium,redis          build/demo,build/server    cd tests/suites/www && node run.mjs"
   "redis-suite        timed   900 -                       build/server               tests/suites/redis/run target/debug/trilith"
   "redis-follower     timed   900 -                       build/server               tests/suites/redis/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"

@@ -29,8 +29,7 @@ import * as typeTests from './types.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
-/** Ends a test that hangs. The longest takes a minute on a slow machine that also runs the tests of www. */
-const LIMIT_MS = 300_000;
+const LIMIT_MS = 120_000;
 let passed = 0;
 let skipped = 0;
 const failures = [];
