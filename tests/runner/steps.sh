@@ -100,7 +100,7 @@ LONG=(
   "www/size           alone   900 -                       build/demo                 node www/build/budget.mjs"
   "wasm-pack          alone  1800 -                       build/model                tests/suites/web/wasm-pack"
   "wasm-models        alone  3600 node,wasm32-wasip1      build/server,install/npm   build_wasm --test store; wasm"
-  "soaks              alone 14400 -                       long-build                 built long | run_programs --ignored --skip={make_the_fixture,released::,soak::cluster::}"
+  "soaks              alone 14400 -                       long-build                 built long | run_programs --ignored --skip={write_fixture_for_this_version,released::,soak::cluster::}"
 )
 
 # The directories of the engine's packages. Their tests use no real clock, and run on wasm too. Lua is C, and has time limits.
