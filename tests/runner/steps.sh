@@ -267,21 +267,21 @@ examples() {
 
 web_node() {
   cd tests/suites/web
-  node --test --test-reporter=tap package.test.mjs ring.test.mjs keyv.test.mjs redis/in-process.test.mjs
+  node --test --test-reporter=tap package.test.mjs ring.test.mjs adapters/keyv.test.mjs redis/in-process.test.mjs
 }
 
 # abstract-level's own suite. It reports thousands of assertions, which are not counted as tests.
 web_level() {
   cd tests/suites/web
-  node level.test.cjs files | sed '/^ok /d; s/^# //'
+  node adapters/level.test.cjs files | sed '/^ok /d; s/^# //'
 }
 
 # Apps with bundlers, and the suites of stores that the package can replace: they are slow or install a lot.
 web_suites() {
   cd tests/suites/web
   TRILITH_LONG=1 node run.mjs bundlers
-  node keyv-suite.mjs
-  node level.mjs
+  node adapters/keyv-suite.mjs
+  node adapters/level.mjs
 }
 
 # `web/browser` and `www/browser` once more, without the headless shell.
@@ -293,7 +293,7 @@ full_browser() {
 
 # The last commit, installed from a git URL and packed in a fresh clone. Each compiles the package from scratch.
 web_install() {
-  node --test --test-reporter=tap tests/suites/web/install.test.mjs
+  node --test --test-reporter=tap tests/suites/web/apps/install.test.mjs
 }
 
 # Redis's suite on a program that is built like those of a release.

@@ -1,7 +1,7 @@
 // Measures `trilith/redis` beside ioredis-mock and redis-server, which must be on PATH: `node tests/bench/web/redis.mjs`.
 import { readFile } from 'node:fs/promises';
 import { gzipSync } from 'node:zlib';
-import { ROOT, run, withApp } from '../../suites/web/app.mjs';
+import { ROOT, run, withApp } from '../../suites/web/apps/app.mjs';
 
 const CONTENDERS = ['server.call, memory', 'server.call, directory', 'ioredis, npx trilith', 'ioredis-mock', 'ioredis, redis-server'];
 const ROUNDS = 5;

@@ -4,7 +4,7 @@ import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { run } from './app.mjs';
+import { run } from './apps/app.mjs';
 import { withBrowser } from './harness.mjs';
 import { shapesIn } from './page/value-kinds.js';
 

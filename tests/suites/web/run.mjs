@@ -1,19 +1,23 @@
 // Runs the tests and counts them, see README.md.
 import { readdir } from 'node:fs/promises';
 import { withBrowser, withFreezableBrowser, withFullBrowser } from './harness.mjs';
-import * as appTests from './apps.mjs';
-import * as blockedTests from './blocked.mjs';
-import * as browserTests from './browser.mjs';
-import * as buildTests from './build.mjs';
-import * as bundlerTests from './bundlers.mjs';
-import * as frozenTests from './frozen.mjs';
-import * as diskTests from './full-disk.mjs';
-import * as fullTests from './full.mjs';
-import * as lockTests from './locks.mjs';
-import * as nodeTests from './node.mjs';
-import * as ownershipTests from './ownership.mjs';
-import * as portTests from './ports.mjs';
-import * as readmeTests from './readme.mjs';
+import * as buildTests from './apps/build.mjs';
+import * as bundlerTests from './apps/bundlers.mjs';
+import * as appTests from './apps/plain.mjs';
+import * as readmeTests from './apps/readme.mjs';
+import * as typeTests from './apps/types.mjs';
+import * as blockedTests from './browser/blocked.mjs';
+import * as faultTests from './browser/faults.mjs';
+import * as frozenTests from './browser/frozen.mjs';
+import * as fullTests from './browser/full.mjs';
+import * as ownershipTests from './browser/ownership.mjs';
+import * as portTests from './browser/ports.mjs';
+import * as tabsTests from './browser/tabs.mjs';
+import * as traceTests from './browser/traces.mjs';
+import * as diskTests from './node/full-disk.mjs';
+import * as lockTests from './node/locks.mjs';
+import * as removedTests from './node/removed.mjs';
+import * as nodeTests from './node/store.mjs';
 import * as redisTests from './redis/browser.mjs';
 import * as frozenRedisTests from './redis/frozen.mjs';
 import * as fullRedisTests from './redis/full.mjs';
@@ -21,11 +25,7 @@ import * as redisOptionTests from './redis/options.mjs';
 import * as packedRedisTests from './redis/packed.mjs';
 import * as redisTabsTests from './redis/tabs.mjs';
 import * as releasedTests from './released.mjs';
-import * as removedTests from './removed.mjs';
 import { Skipped } from './skip.mjs';
-import * as tabsTests from './tabs.mjs';
-import * as traceTests from './traces.mjs';
-import * as typeTests from './types.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
@@ -81,7 +81,7 @@ for (const file of files.sort()) {
 }
 for (const [name, test] of Object.entries(blockedTests)) await run(`blocked: ${name}`, test);
 for (const [name, test] of Object.entries(portTests)) await run(`browser: ${name}`, () => withFullBrowser(test));
-for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...tabsTests, ...traceTests })) {
+for (const [name, test] of Object.entries({ ...faultTests, ...fullTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
 for (const [name, test] of Object.entries(ownershipTests)) await run(`ownership: ${name}`, () => withBrowser(test));

@@ -1,6 +1,6 @@
 //! Runs the terminal sessions of the README and the manual verbatim, each page in its own network namespace.
 //!
-//! Their Rust examples are doc tests in `tests/suites/programs`; `tests/suites/web/readme.mjs` runs their JavaScript.
+//! Their Rust examples are doc tests in `tests/suites/programs`; `tests/suites/web/apps/readme.mjs` runs their JavaScript.
 
 mod shell;
 mod transcript;

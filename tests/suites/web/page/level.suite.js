@@ -1,4 +1,4 @@
-// abstract-level's own suite, for a page: level.mjs makes one script of it and of all that it imports.
+// abstract-level's own suite, for a page: adapters/level.mjs makes one script of it and of all that it imports.
 import test from 'tape';
 import suite from '../../../../web/node_modules/abstract-level/test/index.js';
 import { TrilithLevel } from '../../../../web/dist/level.js';

@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { open } from '../../../../web/dist/node.js';
 import { createServer, ReplyError } from '../../../../web/dist/redis-node.js';
 import { ReplyParser } from '../../../../web/dist/redis/reply.js';
-import { run } from '../app.mjs';
+import { run } from '../apps/app.mjs';
 
 const ENTRY = new URL('../../../../web/dist/redis-node.js', import.meta.url);
 

@@ -1,7 +1,7 @@
 // `trilith/redis` and `npx trilith` in an app that has installed the packed package, and has no Rust on its PATH.
 import { readdir, readFile } from 'node:fs/promises';
 import path from 'node:path';
-import { ROOT, run, withApp } from '../app.mjs';
+import { ROOT, run, withApp } from '../apps/app.mjs';
 
 const NATIVE = path.resolve(process.env.TRILITH_BIN ?? path.join(ROOT, 'target/debug/trilith'));
 const PATH = process.env.PATH.split(path.delimiter).filter((entry) => !/cargo|rustup/.test(entry)).join(path.delimiter);

@@ -1,6 +1,6 @@
 // Tabs that share a Redis server.
 import assert from 'node:assert/strict';
-import { killed } from '../failover.mjs';
+import { killed } from '../browser/failover.mjs';
 import { checkWriter, progress, startWriter } from './load.mjs';
 import { call, inEachMode, openTab, stall, start, takesOver, until, untilBlocked } from './page.mjs';
 

@@ -1,6 +1,6 @@
 // Stores and Redis servers whose storage is deleted or taken over while they are open, and tabs without Web Locks.
 import assert from 'node:assert/strict';
-import { until } from './redis/page.mjs';
+import { until } from '../redis/page.mjs';
 
 const DELETED = 'lost deleted';
 const KINDS = ['store', 'server'];

@@ -9,7 +9,7 @@ import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 
-const program = process.env.TRILITH_BIN ?? fileURLToPath(new URL('../../../target/debug/trilith', import.meta.url));
+const program = process.env.TRILITH_BIN ?? fileURLToPath(new URL('../../../../target/debug/trilith', import.meta.url));
 const BUS_ABOVE = 10_000;
 /** What the page wants to have run. */
 const COMMANDS = 'x\r\nDEL keep\r\nSET intruder yes\r\n*1\r\n$8\r\nFLUSHALL\r\n';

@@ -1,10 +1,10 @@
-// abstract-level's own suite over IndexedDB, in a page: `node level.mjs`. It opens more than a thousand stores, one after the
+// abstract-level's own suite over IndexedDB, in a page: `node adapters/level.mjs`. It opens more than a thousand stores, one after the
 // other, which takes minutes. Over files in Node it is run by level.test.cjs.
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { build } from '../../../web/node_modules/esbuild/lib/main.js';
-import { withBrowser } from './harness.mjs';
+import { build } from '../../../../web/node_modules/esbuild/lib/main.js';
+import { withBrowser } from '../harness.mjs';
 
 const at = (file) => fileURLToPath(new URL(file, import.meta.url));
 const { resolve } = createRequire(import.meta.url);
@@ -17,12 +17,12 @@ const INSTEAD = {
 };
 
 await build({
-  entryPoints: [at('page/level.suite.js')],
-  outfile: at('dist/level.js'),
+  entryPoints: [at('../page/level.suite.js')],
+  outfile: at('../dist/level.js'),
   bundle: true,
   format: 'esm',
   alias: INSTEAD,
-  inject: [at('page/node-globals.js')],
+  inject: [at('../page/node-globals.js')],
   // Where a failed assertion looks for its place.
   define: { global: 'globalThis', __dirname: '"/"' },
   logLevel: 'error',

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { skip } from './skip.mjs';
+import { skip } from '../skip.mjs';
 
 const MOUNTED = 'mount -t tmpfs -o size=8m tmpfs "$0" && exec "$@"';
 const CHILD = fileURLToPath(new URL('full-disk-child.mjs', import.meta.url));

@@ -6,12 +6,12 @@ import { mkdtemp, rm, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { NodeFiles } from '../../../web/dist/host/node-fs.js';
-import { skip } from './skip.mjs';
+import { NodeFiles } from '../../../../web/dist/host/node-fs.js';
+import { skip } from '../skip.mjs';
 
-const program = process.env.TRILITH_BIN ?? fileURLToPath(new URL('../../../target/debug/trilith', import.meta.url));
+const program = process.env.TRILITH_BIN ?? fileURLToPath(new URL('../../../../target/debug/trilith', import.meta.url));
 const script = fileURLToPath(new URL('lock-child.mjs', import.meta.url));
-const files = new URL('../../../web/dist/host/node-fs.js', import.meta.url).href;
+const files = new URL('../../../../web/dist/host/node-fs.js', import.meta.url).href;
 /** As released, and kept as it was. */
 const firstFiles = new URL('released/node-fs-0.1.0.js', import.meta.url).href;
 /** As a container has it: process numbers of its own. */

@@ -1,6 +1,6 @@
 // Writes to a shared store from several tabs while its owners fail, and checks that no write is lost or applied twice.
 import assert from 'node:assert/strict';
-import { freeze } from './harness.mjs';
+import { freeze } from '../harness.mjs';
 
 const KILLED_BEHIND = 150;
 const PUTS_BETWEEN_FREEZES = 20;

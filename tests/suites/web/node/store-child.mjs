@@ -1,11 +1,11 @@
-// What is run in a process of its own by node.mjs.
+// What is run in a process of its own by store.mjs.
 import { readFile } from 'node:fs/promises';
-import { NodeFiles } from '../../../web/dist/host/node-fs.js';
-import init, { Store } from '../../../web/dist/wasm/trilith.js';
-import { bytes } from './page/flat.js';
+import { NodeFiles } from '../../../../web/dist/host/node-fs.js';
+import init, { Store } from '../../../../web/dist/wasm/trilith.js';
+import { bytes } from '../page/flat.js';
 
 const [task, folder] = process.argv.slice(2);
-await init({ module_or_path: await readFile(new URL('../../../web/dist/wasm/trilith_bg.wasm', import.meta.url)) });
+await init({ module_or_path: await readFile(new URL('../../../../web/dist/wasm/trilith_bg.wasm', import.meta.url)) });
 const store = await Store.open({ storage: { files: new NodeFiles(folder) }, sync: task === 'write' ? 'everysec' : 'always', memoryBytes: 1 << 20 });
 
 if (task === 'write') {

@@ -1,6 +1,6 @@
-// Keyv's own suite over a store in files: `node keyv-suite.mjs`. It wants Keyv 5, and brings much with it: so it has an app
+// Keyv's own suite over a store in files: `node adapters/keyv-suite.mjs`. It wants Keyv 5, and brings much with it: so it has an app
 // of its own.
-import { run, withApp } from './app.mjs';
+import { run, withApp } from '../apps/app.mjs';
 
 const SUITE = `import { Keyv } from 'keyv';
 import suite, { keyvIteratorTests } from '@keyv/test-suite';

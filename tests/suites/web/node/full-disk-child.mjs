@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs';
 import path from 'node:path';
-import { open } from '../../../web/dist/node.js';
-import { fill, isWhole, takesWritesAgain } from './page/full.js';
+import { open } from '../../../../web/dist/node.js';
+import { fill, isWhole, takesWritesAgain } from '../page/full.js';
 
 const [folder] = process.argv.slice(2);
 const openStore = () => open(path.join(folder, 'store'), { values: 'bytes' });

@@ -1,6 +1,6 @@
 // Pages that may store nothing: opening says so at once, and what to take instead.
 import assert from 'node:assert/strict';
-import { withFullBrowser } from './harness.mjs';
+import { withFullBrowser } from '../harness.mjs';
 
 /** Tries to open stores, and tells what became of it; then one in memory. */
 const TRIES = `async (origin) => {

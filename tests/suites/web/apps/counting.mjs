@@ -1,6 +1,6 @@
 // An app that counts how often it was run: as a script for Node, as a page, and what there is to see of it.
 import assert from 'node:assert/strict';
-import { withBrowser } from './harness.mjs';
+import { withBrowser } from '../harness.mjs';
 
 /** Counts its runs. */
 const COUNTS = `import { open } from 'trilith';

@@ -1,7 +1,7 @@
 // Shared stores in pages that the browser freezes or keeps in its back/forward cache.
 import assert from 'node:assert/strict';
 import { endOwners } from './failover.mjs';
-import { freeze } from './harness.mjs';
+import { freeze } from '../harness.mjs';
 
 /** Runs a test for each place and storage of the engine. `tab` opens a tab with the store as `store`. */
 const inEachMode = (test) => async (browser) => {

@@ -4,11 +4,11 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
-import { NodeFiles } from '../../../web/dist/host/node-fs.js';
-import { KeyvTrilith } from '../../../web/dist/keyv-node.js';
-import { handleOf, outcomeOf } from './page/handle.js';
+import { NodeFiles } from '../../../../web/dist/host/node-fs.js';
+import { KeyvTrilith } from '../../../../web/dist/keyv-node.js';
+import { handleOf, outcomeOf } from '../page/handle.js';
 
-const DIST = new URL('../../../web/dist', import.meta.url).href;
+const DIST = new URL('../../../../web/dist', import.meta.url).href;
 const KINDS = ['store', 'server'];
 const DELETED = 'lost deleted';
 

@@ -1,10 +1,10 @@
 // A script of a ring comes to the same trace wherever it is done.
 import assert from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
-import { replayRing } from '../../../web/dist/ring-node.js';
-import { run } from './app.mjs';
+import { replayRing } from '../../../../web/dist/ring-node.js';
+import { run } from '../apps/app.mjs';
 
-const NATIVE = fileURLToPath(new URL('../../../target/debug/examples/trace_hash', import.meta.url));
+const NATIVE = fileURLToPath(new URL('../../../../target/debug/examples/trace_hash', import.meta.url));
 
 export const ten_scripts_come_to_the_same_traces_natively_in_node_and_in_a_page = async (browser) => {
   const said = await run('.', NATIVE);

@@ -1,4 +1,4 @@
-// Keyv, 5 and 6, over stores in files: `node --test keyv.test.mjs`. Its own suite is run by suites.mjs.
+// Keyv, 5 and 6, over stores in files: `node --test adapters/keyv.test.mjs`. Its own suite is run by keyv-suite.mjs.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -6,8 +6,8 @@ import path from 'node:path';
 import { after, test } from 'node:test';
 import { Keyv as Keyv6 } from 'keyv';
 import { Keyv as Keyv5 } from 'keyv5';
-import { KeyvTrilith } from '../../../web/dist/keyv-node.js';
-import { open } from '../../../web/dist/node.js';
+import { KeyvTrilith } from '../../../../web/dist/keyv-node.js';
+import { open } from '../../../../web/dist/node.js';
 
 const folder = mkdtempSync(path.join(tmpdir(), 'trilith-keyv-'));
 after(() => {

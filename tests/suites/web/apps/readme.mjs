@@ -4,16 +4,16 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { format } from 'node:util';
 import { run, withApp } from './app.mjs';
-import { withBrowser } from './harness.mjs';
+import { withBrowser } from '../harness.mjs';
 
 /** The current documents, and the READMEs of released versions: code that was based on them must keep working. */
 const READMES = [
-  '../../../README.md',
-  '../../../web/README.md',
-  '../../../docs/embedding-javascript.md',
-  '../../../docs/redis-in-javascript.md',
-  '../../fixtures/0.1.0/programs/web/README.md',
-  '../../fixtures/0.2.0/programs/web/README.md',
+  '../../../../README.md',
+  '../../../../web/README.md',
+  '../../../../docs/embedding-javascript.md',
+  '../../../../docs/redis-in-javascript.md',
+  '../../../fixtures/0.1.0/programs/web/README.md',
+  '../../../fixtures/0.2.0/programs/web/README.md',
 ];
 
 /** The code blocks, each with the words behind its fence and the line that it begins on. */

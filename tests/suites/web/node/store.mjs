@@ -6,15 +6,15 @@ import { mkdtemp, readFile, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { NodeFiles } from '../../../web/dist/host/node-fs.js';
-import init, { Store } from '../../../web/dist/wasm/trilith.js';
-import initModel, { poisoned, runContract, runModel } from './dist/model/model.js';
-import { all, bytes, operations, text } from './page/flat.js';
-import { recover } from './page/panic.js';
+import { NodeFiles } from '../../../../web/dist/host/node-fs.js';
+import init, { Store } from '../../../../web/dist/wasm/trilith.js';
+import initModel, { poisoned, runContract, runModel } from '../dist/model/model.js';
+import { all, bytes, operations, text } from '../page/flat.js';
+import { recover } from '../page/panic.js';
 
 const at = (file) => fileURLToPath(new URL(file, import.meta.url));
-const load = async () => init({ module_or_path: await readFile(at('../../../web/dist/wasm/trilith_bg.wasm')) });
-const loadModel = async () => initModel({ module_or_path: await readFile(at('dist/model/model_bg.wasm')) });
+const load = async () => init({ module_or_path: await readFile(at('../../../../web/dist/wasm/trilith_bg.wasm')) });
+const loadModel = async () => initModel({ module_or_path: await readFile(at('../dist/model/model_bg.wasm')) });
 
 const inFolder = async (use) => {
   const folder = await mkdtemp(path.join(tmpdir(), 'trilith-node-'));
@@ -58,7 +58,7 @@ export const a_store_in_files_is_a_map = () =>
 
 /** Runs a script in a process of its own; its lines go to `onLine`. */
 const child = (script, ...given) => {
-  const running = spawn(process.execPath, [at('node-child.mjs'), script, ...given], { stdio: ['ignore', 'pipe', 'inherit'] });
+  const running = spawn(process.execPath, [at('store-child.mjs'), script, ...given], { stdio: ['ignore', 'pipe', 'inherit'] });
   const lines = [];
   running.stdout.setEncoding('utf8');
   let rest = '';
@@ -101,7 +101,7 @@ export const an_idle_store_keeps_no_process_alive_and_a_call_does = () =>
 
 export const the_native_store_opens_what_node_has_written_and_the_reverse = () =>
   inFolder(async (folder) => {
-    const native = at('../../../target/debug/examples/pairs');
+    const native = at('../../../../target/debug/examples/pairs');
     assert.ok(existsSync(native), 'tests/all web builds the native example first');
     const run = (...given) =>
       new Promise((resolve, reject) => {
@@ -135,9 +135,9 @@ export const the_native_store_opens_what_node_has_written_and_the_reverse = () =
 export const an_instance_that_has_panicked_is_replaced_and_nothing_is_lost = () =>
   inFolder(async (folder) => {
     let loads = 0;
-    const wasm = await readFile(at('dist/model/model_bg.wasm'));
+    const wasm = await readFile(at('../dist/model/model_bg.wasm'));
     const load = async () => {
-      const module = await import(`./dist/model/model.js?${(loads += 1)}`);
+      const module = await import(`../dist/model/model.js?${(loads += 1)}`);
       await module.default({ module_or_path: wasm });
       return module;
     };

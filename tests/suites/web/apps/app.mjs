@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
 /** The repository. */
-export const ROOT = path.resolve(fileURLToPath(import.meta.url), '../../../..');
+export const ROOT = path.resolve(fileURLToPath(import.meta.url), '../../../../..');
 const WEB = path.join(ROOT, 'web');
 const INSTALL = ['install', '--no-audit', '--no-fund', '--ignore-scripts', '--prefer-offline'];
 
