@@ -97,6 +97,22 @@ const DISTRIBUTED = {
 };
 
 const LOCAL = {
+  'a dialog that opens right after another has closed stays open': async (page) => {
+    await view(page, 'Keys');
+    await click(page, 'New key');
+    const isOpen = await page.getByRole('dialog').evaluate(async (dialog) => {
+      const reopen = () => [...document.querySelectorAll('button')].find((button) => button.textContent.trim() === 'New key').click();
+      const observer = new MutationObserver(() => { observer.disconnect(); reopen(); });
+      observer.observe(dialog, { attributeFilter: ['open'] });
+      const closed = new Promise((resolve) => dialog.addEventListener('close', resolve));
+      dialog.querySelector('[aria-label=Close]').click();
+      await closed;
+      for (let frame = 0; frame < 3; frame += 1) await new Promise(requestAnimationFrame);
+      return dialog.open;
+    });
+    assert.ok(isOpen);
+  },
+
   'an edit does not overwrite a concurrent change': async (page, cli) => {
     cli('SET s old', 'HSET h f old', 'RPUSH l old');
     await view(page, 'Keys');

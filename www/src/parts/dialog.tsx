@@ -1,19 +1,21 @@
 // A dialog of the browser's own: it keeps the focus, and Esc closes it.
 import type { Signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import { useEffect, useRef } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { Icon } from './icon.js';
 
 export const Dialog = ({ isOpen, title, children }: { isOpen: Signal<boolean>; title: string; children: ComponentChildren }) => {
   const dialog = useRef<HTMLDialogElement>(null);
   const open = isOpen.value;
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (open) dialog.current!.showModal();
     else dialog.current!.close();
   }, [open]);
   const close = (): void => { isOpen.value = false; };
+  // The browser reports `close` a frame later, when the dialog may be open again. `cancel` reports Esc at once.
+  const onClose = (): void => { if (!dialog.current!.open) close(); };
   return (
-    <dialog ref={dialog} aria-label={title} onClose={close} onClick={(event) => { if (event.target === dialog.current) close(); }}>
+    <dialog ref={dialog} aria-label={title} onCancel={close} onClose={onClose} onClick={(event) => { if (event.target === dialog.current) close(); }}>
       <div class="dialog">
         <header>
           <h2>{title}</h2>
