@@ -113,8 +113,8 @@ impl<S: Storage, R: Runtime> UpcallHandler for Components<S, R> {
     }
 }
 
-/// Ticks stop when the driver is dropped, so expire all requests and holds, or background tasks that wait for them would
-/// keep the store open forever.
+/// Ticks stop when the driver is dropped, so expire all requests and key locks, or background tasks that wait for them
+/// would keep the store open forever.
 impl<S: Storage, R: Runtime> Drop for Components<S, R> {
     fn drop(&mut self) {
         self.env.set_closed();

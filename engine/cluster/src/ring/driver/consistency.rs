@@ -14,7 +14,7 @@ pub struct Consistency {
     pub weak: bool,
     /// Whether the caller accepts [`Reply::Long`](trilith_redis::command::Reply::Long) and `Reply::Encoded`.
     pub accepts_streaming: bool,
-    /// The author that keyspace listeners see in the events of the request's writes.
+    /// The ID of the client connection, which keyspace listeners see in the events of the request's writes.
     pub author: Option<Author>,
 }
 

@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 request,
                 mut outcome,
             } => {
-                // Import no pages from a duplicate response: dropping it would close the original response's paged reply.
+                // Attach no page reader to a duplicate response: dropping it would close the original's paged reply.
                 if let Outcome::Done { reply, .. } = &mut outcome
                     && self.cluster.is_pending(request)
                 {

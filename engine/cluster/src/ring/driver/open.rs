@@ -66,10 +66,11 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
         self.store.has_had_replica().then(|| self.store.mode())
     }
 
-    /// Adds this start to the lineage of the data directory, which the host must then store durably.
+    /// Adds this start to the data directory's lineage (its history of starts), which the host must then persist.
     pub fn record_start(&self, lineage: &mut Lineage) {
         let (wal_end, _) = self.store.ranges().log_positions();
-        // A store without replicas counts as flagged: it has no replica to flag, and no data to lose.
+        // Record whether the replicas are marked as possibly missing log entries (rule 9). A store without replicas counts
+        // as marked: it has no replica to mark, and no data to lose.
         let lost_unsynced =
             !self.is_member() || self.recovered.iter().any(|replica| replica.state.flagged);
         lineage.push(self.runtime.seed(), wal_end, lost_unsynced);
@@ -93,7 +94,7 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
 }
 
 /// Creates the initial replicas of a bootstrapping node: those that the initial cluster map assigns to it, or all if there
-/// is no map. A range for which the map lists too few nodes starts with only its first holder.
+/// is no map. A range for which the map lists too few nodes starts with the first of them as its only voter.
 async fn bootstrap<S: Storage, R: Runtime>(
     store: &RangeStore<S, R>,
     map: Option<&ClusterMap>,

@@ -79,7 +79,7 @@ struct PendingRequest {
 pub struct Requests {
     pending: Queue<PendingRequest>,
     next: RequestId,
-    /// Whether the node has stopped. No tick or packet will complete a request any more, so new ones get their fallback
+    /// Whether the node has been closed. No tick or packet will complete a request any more, so new ones get their fallback
     /// immediately.
     is_closed: bool,
 }

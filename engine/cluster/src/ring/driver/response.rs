@@ -38,7 +38,8 @@ pub enum Failure {
     Abandoned,
     /// The read did not run, and a later write of its pipeline may have taken effect.
     Overtaken,
-    /// The command exceeds the quota of an entry and has had no effect. It may still fit an overlay.
+    /// The command exceeds the memory quota of a log entry and has had no effect. It may still succeed on an overlay (a
+    /// private write buffer), where it runs incrementally.
     TooLarge(Box<Reply>),
 }
 
@@ -73,7 +74,7 @@ impl From<Failure> for Reply {
     }
 }
 
-/// The reason that a job did not take effect, or may not have.
+/// The reason that a job (commands that run on a private write buffer) did not take effect, or may not have.
 pub enum JobError {
     /// The final reply to all of the job's commands.
     Reply(Reply),

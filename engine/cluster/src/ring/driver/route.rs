@@ -16,7 +16,7 @@ const NO_PATTERNS: Reply = Reply::error(
 );
 pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by");
 
-/// An MSET or DEL with up to this many arguments has no part that can exceed its quota.
+/// An MSET or DEL with up to this many arguments has no per-slot part that can exceed the quota of a log entry.
 const MAX_SCATTERED_ARGS: usize = 10_000;
 
 /// A transaction with more value-returning commands than this ends its group of commands that are submitted together.
@@ -32,7 +32,8 @@ pub enum Route {
     Range(RangeId),
     /// One operation for each of the command's slots.
     Scatter,
-    /// A job on an overlay. A slow command gets its own overlay; other commands share one.
+    /// Execution on an overlay: a private write buffer, whose effects are then logged. A slow command gets its own overlay;
+    /// other commands share one.
     Overlay { is_slow: bool },
     /// A keyspace-wide command, on every range that this node serves.
     Keyspace,
@@ -45,8 +46,8 @@ pub enum Route {
 impl Route {
     pub const SHARED_OVERLAY: Self = Self::Overlay { is_slow: false };
 
-    /// Returns the route of a command that is not large. `can_span` is whether the command may span ranges; it never
-    /// affects whether the route is [`Route::Range`].
+    /// Returns the route of a command, ignoring the size of its values. `can_span` is whether the command may span ranges;
+    /// it never affects whether the route is [`Route::Range`].
     #[inline]
     pub fn of(command: &Command, mode: Mode, can_span: bool) -> Self {
         let spanning = |is_slow| match can_span {
@@ -74,7 +75,7 @@ impl Route {
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
             (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span => Self::Scatter,
-            // Writes share an overlay: as slow jobs, each would wait for the previous one.
+            // Writes share one overlay (write buffer): with one each, every write would wait for the previous one.
             _ => spanning(!command.is_write()),
         }
     }
@@ -138,8 +139,9 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                 |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
             is_stale |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span) {
-                // On an overlay, a large write runs in increments and replies in pages. This must be decided now: by the
-                // time that an entry is rejected, the commands submitted after it have overtaken it.
+                // On an overlay (a private write buffer), a large write is logged incrementally and its reply is paged.
+                // This must be decided now: by the time that an entry is rejected, the commands submitted after it have
+                // overtaken it.
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
@@ -159,7 +161,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         commands.iter().enumerate().map(route).collect()
     }
 
-    /// Whether a write that was too large for an entry may still succeed on an overlay.
+    /// Whether a write that was too large for one log entry may still succeed incrementally, on an overlay (write buffer).
     pub fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
         matches!(route, Route::Range(_))
             && command.needs_entry()
@@ -174,7 +176,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             command.may_read_whole_value()
                 && (is_unknown() || !store.is_small_read(command, time_ms()))
         };
-        // As an entry, the command would block all later entries while it skips expired fields.
+        // Run as a log entry, the command would block all later entries while it skips expired fields.
         let may_skip_expired = |command: &Command| {
             command.may_walk_hash()
                 && (is_unknown()
@@ -195,8 +197,8 @@ pub fn cross_slot_error(command: &Command) -> Reply {
     }
 }
 
-/// Whether a command must be the last of those submitted together, so that it can be rerun on an overlay if it is too large
-/// for an entry.
+/// Whether a command must be the last of those submitted together, so that it can be rerun on an overlay (a private write
+/// buffer) if it is too large for a log entry.
 #[inline]
 pub fn ends_group(command: &Command) -> bool {
     let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();

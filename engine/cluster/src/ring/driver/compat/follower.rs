@@ -1,4 +1,5 @@
-//! Scripts and watches during an upgrade, while a leader may run 0.1.0 (semantics 3), which does not serve calls.
+//! Scripts and watches during an upgrade, while a leader may run 0.1.0 (semantics version 3), which cannot run them for
+//! other nodes.
 //!
 //! A follower then runs its own clients' scripts, and logs their read set in the entry. If the read set has changed at
 //! apply time, the entry has no effect, and the scripts are retried while this node pauses its clients' writes to the
@@ -30,7 +31,7 @@ impl Drop for PauseGuard<'_> {
     }
 }
 
-/// Runs jobs on a node that does not lead their range.
+/// Runs scripts and transactions with watches on a node that does not lead their range.
 pub struct FollowerScripts<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -67,13 +68,13 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         self.env.wait_while(deadline_ms, must_wait).await;
     }
 
-    /// Whether a command routed to an overlay must use [`Self::log_watched`] instead.
+    /// Whether a command routed to an overlay (a private write buffer) must use [`Self::log_watched`] instead.
     pub fn must_log(&self, command: &Command) -> bool {
         !self.cluster.is_upgraded() && command.first_script().is_none()
     }
 
-    /// Logs a transaction with watches as a command, which every version can apply. Its fingerprints are checked at apply
-    /// time.
+    /// Logs a transaction with watches as a command, which every version can apply. The fingerprints of its watched keys
+    /// are checked at apply time.
     pub async fn log_watched(
         &self,
         range: RangeId,
@@ -88,7 +89,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     }
 
     /// Whether the batch must run on this follower. Forwarded jobs never do: their sender has a newer cluster map, and
-    /// relies on the leader's receipt.
+    /// relies on a receipt in the leader's log entry to learn the outcome.
     pub fn must_run(&self, batch: JobBatch<'_>, range: RangeId) -> bool {
         !self.cluster.is_upgraded()
             && !self.shards.leads(range)

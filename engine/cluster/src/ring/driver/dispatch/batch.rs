@@ -21,7 +21,8 @@ pub struct CommandBatch {
 /// The result of a command that is already ordered in the log.
 pub(super) enum PendingResult {
     Done(Response),
-    /// A read that has pinned its state. It runs once the response buffer has capacity for its reply.
+    /// A read that has pinned a snapshot at its position in the log. It runs once the response buffer has capacity for its
+    /// reply.
     Read(Pin<Box<dyn Task<Response>>>),
 }
 

@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if let Some(responses) = self.mutate(&mut batch.commands, consistency).await {
             return responses;
         }
-        // Older members cannot read an entry with an author.
+        // Members on an older version cannot decode an entry that records its author (a connection ID).
         consistency.author = consistency.author.filter(|_| self.cluster.is_upgraded());
         if self.env.store.key_holds().has_any() {
             Box::pin(self.executor.holds.await_release(&batch.commands)).await;
@@ -138,7 +138,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         while execution.next() < routes.len() && !execution.buffer.is_full() {
             let remaining = &routes[execution.next()..];
             self.execute_group(&mut execution, remaining).await;
-            // If a write exceeded an entry's quota, retry it on an overlay, unless a later command has overtaken it.
+            // If a write exceeded the memory quota of a log entry, retry it on an overlay (a private write buffer), unless
+            // a later command has overtaken it.
             if let Some(Err(Failure::TooLarge(_))) = execution.buffer.responses.last()
                 && let last = execution.next() - 1
                 && execution.batch.pending_results.is_empty()

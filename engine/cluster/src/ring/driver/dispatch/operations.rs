@@ -1,5 +1,5 @@
-//! Executes commands that go directly to their ranges' logs: as a pipeline if all the ranges are owned, and otherwise as
-//! operations in rounds.
+//! Executes commands that go directly to their ranges' logs: as one pipeline if all the ranges are on the single-replica
+//! fast path, which bypasses Raft, and otherwise as operations that `Rounds` proposes and retries.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut run = &execution.batch.commands[execution.next()..][..routes.len()];
         let (log, consistency) = (&self.logs.solo, execution.consistency);
         let is_owned = |route: &Route| route.range().is_some_and(|range| log.owns(range));
-        // An owned range cannot satisfy a quorum above 1, and only operations carry authors.
+        // The single-replica fast path cannot satisfy a quorum above 1, and its pipelines do not record the author.
         let is_solo = consistency.author.is_none()
             && consistency.w.max(consistency.r) <= 1
             && routes.iter().all(is_owned);
@@ -42,7 +42,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         Box::pin(self.execute_operations(execution, routes)).await;
     }
 
-    /// Whether a command may have a long reply that this node cannot defer once the command is submitted.
+    /// Whether a command may have a large reply that this node must buffer as soon as the command is submitted.
     fn may_have_unbounded_reply(&self, command: &Command) -> bool {
         if command.is_write() {
             return command.writes_and_returns_values();
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         Some(())
     }
 
-    /// Runs a read that the applier deferred, on the state pinned at its position in the pipeline.
+    /// Runs a read that was deferred at apply time, on the snapshot pinned at its position in the pipeline.
     fn read_pinned(
         &self,
         command: Command,

@@ -1,4 +1,4 @@
-//! Evicts keys from locally led ranges, in rounds of one entry per range and database.
+//! Evicts keys from locally led ranges, in batches that each log one entry per range and database.
 
 use bytes::Bytes;
 use trilith_redis::collection::Namespace;
@@ -11,22 +11,22 @@ use crate::ring::driver::{EvictionPolicy, Op};
 use crate::ring::ids::META;
 use crate::ring::store::{ClockHand, Victim};
 
-/// Limits on the keys that one round evicts: their number, and the approximate total size of their names.
+/// Limits on the keys that one batch evicts: their number, and the approximate total size of their names.
 const MAX_VICTIMS: u64 = 512;
 const MAX_NAME_BYTES: usize = 128 << 10;
-/// A round frees up to this much extra, so that not every write triggers one.
+/// Eviction frees up to this much more than the excess, so that not every write triggers it.
 const MAX_HEADROOM_BYTES: u64 = 256 << 10;
 /// The task stops after this many consecutive sampling passes without a victim. With few keys, a pass often samples none.
 const MAX_EMPTY_PASSES: u32 = 64;
-/// Scans from the start of the deadline index must skip the tombstones of earlier evictions, so the interval between them
-/// is this multiple of their duration.
+/// Scans from the start of the expiry index must skip the tombstones of earlier evictions, so the interval between them is
+/// this multiple of their duration.
 const RESCAN_INTERVAL_FACTOR: u64 = 10;
 
 /// The cursor of the search for eviction victims.
 pub struct Evictor {
     pub policy: EvictionPolicy,
     hand: ClockHand,
-    /// For `volatile-ttl`: the deadline to resume at, and the time of the next scan for earlier deadlines.
+    /// For `volatile-ttl`: the expiry time to resume at, and when to scan again for keys that expire earlier.
     from_ms: u64,
     rescan_at_ms: u64,
 }

@@ -211,7 +211,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     fn start_compacting(self: &Arc<Self>) {
         let stored = self.env.store.ranges().stored_bytes();
         let target = self.limit().bytes.max(self.data_bytes());
-        // A backup's pin prevents dead records from being dropped, so another compaction would gain nothing.
+        // A snapshot pinned by a backup prevents dead records from being dropped, so another compaction would gain nothing.
         let growth = stored.saturating_sub(self.compacted_bytes.fetch_min(stored, SeqCst));
         if stored <= percent(target, COMPACT_TABLES_PERCENT)
             || growth < (target / 16).max(MIN_DEAD_BYTES)

@@ -16,10 +16,11 @@ use trilith_redis::command::{Command, expire_fields_payload};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Result, Runtime, Storage};
 
-/// Limits how long a full compaction waits for the sweep, which may never finish while clients keep deleting.
+/// Limits how long a full compaction waits for garbage collection, which may never finish while clients keep deleting.
 const MAX_SWEEP_WAIT_MS: u64 = 30_000;
 
-/// Reads do not wait for the removals that they submit, so without a limit these would pile up while the log is stalled.
+/// Limits the in-flight removals of expired hash fields that reads trigger. Reads do not wait for them, so they would
+/// otherwise pile up while the log is stalled.
 pub const MAX_LAZY_REMOVALS: usize = 256;
 
 /// The background removal of expired data.
@@ -51,7 +52,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         self.is_enabled.store(is_enabled, SeqCst);
     }
 
-    /// Waits up to `MAX_SWEEP_WAIT_MS` for the sweep to free the chunks of deleted values.
+    /// Waits up to `MAX_SWEEP_WAIT_MS` for garbage collection to free the chunks of deleted values.
     pub async fn await_garbage_collection(&self) -> Result<()> {
         let (env, deadline_ms) = (&self.env, self.env.now_ms() + MAX_SWEEP_WAIT_MS);
         for range in 0..env.mode.range_count() {
@@ -63,7 +64,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         Ok(())
     }
 
-    /// Starts a sweep if any key may have expired and no sweep is running.
+    /// Starts a garbage collection pass if any key may have expired and no pass is running.
     pub fn sweep(self: &Arc<Self>) {
         if !self.is_enabled.load(SeqCst) || self.env.store.transient_error().is_some() {
             return;
@@ -78,7 +79,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         let this = Arc::clone(self);
         self.env.spawn(async move {
             // Wait until the current batch is applied: it records its expiry deadlines before its keys are visible, so this
-            // sweep could miss them, and no later sweep would look for them. An error here stops the node.
+            // pass could miss them, and no later pass would look for them. An error here stops the node.
             drop(this.env.store.ranges().begin_apply().await);
             for range in this.shards.led_ranges() {
                 if let Some(next_ms) = this.sweep_range(range, from_ms).await {
@@ -89,7 +90,8 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         });
     }
 
-    /// Sweeps a range that has no deadline before `from_ms`. Returns the deadline at which its next sweep begins.
+    /// Garbage-collects a range in which nothing expires before `from_ms`. Returns the expiry time at which its next pass
+    /// resumes.
     async fn sweep_range(&self, range: RangeId, from_ms: u64) -> Option<u64> {
         if self.shards.is_clock_uncertain(range) {
             return Some(from_ms);
@@ -140,7 +142,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
             let payload = expire_fields_payload(self.env.store.limits(), database, &due);
             let this = Arc::clone(self);
             self.env.spawn(async move {
-                // Without a permit, or if the write fails, the sweep removes the fields.
+                // Without a permit, or if the write fails, garbage collection removes the fields later.
                 if let Some(_permit) = this.lazy_removals.try_acquire() {
                     this.logs.log_cleanup(range, vec![payload]).await;
                 }

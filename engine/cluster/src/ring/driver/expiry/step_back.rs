@@ -10,7 +10,7 @@ use crate::ring::store::SweepCursor;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Expiry<S, R> {
-    /// Starts a backward clock step in every range whose clock is frozen while it waits for one.
+    /// Starts a backward clock step in every range whose clock has been paused because it is ahead of the wall clocks.
     pub fn step_clocks_back(self: &Arc<Self>) {
         let ahead = self.logs.solo.advance_clocks();
         if self.env.store.transient_error().is_some() {
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
             }
             is_full_scan = payloads.is_empty();
             if is_full_scan {
-                // Keys indexed earlier than their deadlines have been reindexed, possibly behind the cursor.
+                // Rescan: keys whose TTL was extended have been moved in the expiry index, possibly behind the cursor.
                 cursor = SweepCursor::from_deadline(0);
             } else if !self.logs.log_cleanup(range, payloads).await {
                 break;

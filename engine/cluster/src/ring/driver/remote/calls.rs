@@ -1,4 +1,5 @@
-//! Calls: requests that the driver of a range's leader runs for other nodes. They are forwarded like writes.
+//! Calls: RPCs by which a range's leader runs scripts, transactions and `WATCH` for other nodes. They are forwarded like
+//! writes.
 //!
 //! These types are part of the cluster bus protocol. Postcard encodes variants and fields by position, so their order must
 //! not change.
@@ -40,11 +41,11 @@ pub struct WatchCall {
     pub keys: Vec<Bytes>,
 }
 
-/// The wire format of a job that is forwarded to the leader.
+/// The wire format of a job: consecutive commands of one client that are forwarded to the leader to run there.
 #[derive(Serialize, Deserialize)]
 pub struct ExportedJob {
     pub commands: Vec<ExportedCommand>,
-    /// W, R, whether reads are weak, and whether long replies may be paged.
+    /// W, R, whether reads are weak, and whether large replies may be paged.
     consistency: (u8, u8, bool, bool),
     author: u64,
     pub is_slow: bool,
@@ -67,13 +68,13 @@ pub enum ExportedCommand {
 pub enum JobResult<R> {
     Executed {
         replies: R,
-        /// The node that serves the pages of long replies.
+        /// The node that serves the pages of large replies.
         node: NodeId,
         /// The outputs of the scripts in the commands that were executed.
         outputs: Vec<Bytes>,
         is_slow: bool,
     },
-    /// Nothing has run, because the leader lacks the code of the first command.
+    /// Nothing has run, because the leader lacks the code of a script in the first command.
     NeedsCode,
 }
 

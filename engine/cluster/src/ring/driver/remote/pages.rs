@@ -1,7 +1,7 @@
-//! Long replies that are relayed through another node. The client's node fetches them page by page, as its client reads.
+//! Large replies that are relayed through another node. The client's node fetches them page by page, as its client reads.
 //!
-//! The node that ran the command keeps the pinned state under a lease. If it fails, the reply cannot be completed, and the
-//! client's connection is closed.
+//! The node that ran the command keeps the reply's snapshot pinned under a lease. If that node fails, the reply cannot be
+//! completed, and the client's connection is closed.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -29,7 +29,7 @@ const DRAIN_TIMEOUT_MS: u64 = 10_000;
 
 const MAX_FETCH_ATTEMPTS: usize = 6;
 
-/// Long replies by ID.
+/// Paged replies by ID: those that this node serves (exported), and those that it fetches (imported).
 #[derive(Default)]
 struct Replies {
     exported: SortedMap<u64, ExportedReply>,
@@ -100,7 +100,8 @@ async fn next_pages(long: &LongReply) -> Result<Vec<Reply>> {
         && let Some(page) = long.next().await?
     {
         bytes += page.iter().map(Reply::logical_bytes).sum::<u64>();
-        // Pages of deferred reads, and the empty pages of DIGEST, cost more memory or time than their size suggests.
+        // Pages of a transaction's deferred reads, and the empty pages of DIGEST, cost more memory or time than their size
+        // suggests.
         let is_costly = long.shape == Shape::Deferred
             || long.shape == Shape::Bulk && page == [Reply::fixed("")];
         replies.extend(page);
@@ -111,7 +112,7 @@ async fn next_pages(long: &LongReply) -> Result<Vec<Reply>> {
     Ok(replies)
 }
 
-/// The long replies that this node exports to, and imports from, other nodes.
+/// The paged replies that this node serves to other nodes (exports) or fetches from them (imports).
 pub struct RemotePages<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -127,7 +128,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         }
     }
 
-    /// Registers the long parts of a reply for another node to fetch, and replaces them with their IDs.
+    /// Registers the paged parts of a reply for another node to fetch, and replaces them with their IDs.
     pub fn export(&self, reply: &mut Reply) {
         let mut deferred = None;
         reply.for_each_part(&mut |part| {
@@ -224,7 +225,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         };
         let replies = next_pages(&long).await;
         let mut page = replies.map_or_else(Reply::from, Reply::Array);
-        // A deferred read may have a long reply itself.
+        // A page may contain the reply to a transaction's deferred read, which may itself be paged.
         self.export(&mut page);
         self.replies.lock().exported.get_mut(&id)?.last_page = Some(page.clone());
         Some(page)

@@ -61,7 +61,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
 }
 
 impl ResponseBuffer {
-    /// Sets the deadline of a round's writes. If `deadline` is a failure, removes the writes and fails them.
+    /// Sets the deadline of the writes that are about to be proposed. If `deadline` is a failure, removes the writes and
+    /// fails them.
     #[inline]
     pub(super) fn set_deadline(&mut self, round: &mut Vec<Op<'_>>, deadline: Result<u64, Failure>) {
         round.retain_mut(|op| match (op.kind, &deadline) {

@@ -1,5 +1,5 @@
-//! Runs operations until each has a response. They are proposed in rounds, so that one connection's operations on a range
-//! execute in order, and everything else runs concurrently.
+//! Runs operations until each has a response. They are proposed in rounds (batches that are submitted and awaited
+//! together), so that one connection's operations on a range execute in order, and everything else runs concurrently.
 
 mod deadline;
 pub mod read;
@@ -25,8 +25,8 @@ use trilith_redis::command::{ApplyParams, Command, Quota, Reply, payload_with_pa
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
-/// Limits the replies that a round buffers: at most this many reads are piggybacked, and at most this many precede any of
-/// its writes.
+/// Limits the replies buffered for one batch of proposals: at most this many reads are piggybacked (served when the
+/// preceding write is applied), and at most this many precede any of its writes.
 const MAX_BUFFERED_READS: usize = 32;
 
 /// Runs operations on the logs of their ranges, and retries them.
@@ -152,16 +152,17 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         })
     }
 
-    /// Takes the operations that can run now: for each range, the leading sequence of reads or of writes, and the reads that
-    /// can be piggybacked. If all ranges are owned, operations run in their global order, as in an embedded store, so that
-    /// a crash leaves a prefix of them.
+    /// Takes the operations that can run now: for each range, the leading sequence of reads or of writes, and the reads
+    /// that can be piggybacked on those writes. If all ranges are on the single-replica fast path, operations run in their
+    /// global order, as in an embedded store, so that a crash leaves a prefix of them.
     fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, consistency: Consistency) -> Vec<Op<'a>> {
         ops.iter_mut().for_each(|op| op.is_piggybacked = false);
         let starts_with_write = ops.first().is_some_and(Op::is_write);
         let Some(prefix_len) = ops.iter().position(|op| op.is_write() != starts_with_write) else {
             return std::mem::take(ops);
         };
-        // If the storage keeps a space reserve, writes wait until their ranges are owned, so the same order applies.
+        // If the storage keeps a space reserve, writes wait for the single-replica fast path, so they too keep their global
+        // order.
         if self.env.keeps_reserve() || ops.iter().all(|op| self.logs.solo.owns(op.range)) {
             return ops.drain(..prefix_len).collect();
         }
@@ -227,7 +228,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             .await;
         let mut ready = admitted.unwrap_or(Ok(()));
         if ready.is_ok() && store.should_read_ahead(ops.len()) {
-            // For ranges that are not owned, each replica does its own read-ahead.
+            // Only for the single-replica fast path: in other ranges, each replica does its own read-ahead.
             let is_local = |op: &&Op<'_>| is_write(op) && self.logs.solo.owns(op.range);
             let (commands, now_ms) = (ops.iter().filter(is_local), self.env.runtime.wall_ms());
             let commands = commands.filter_map(|op| Some((op.command?, now_ms, 0)));

@@ -50,8 +50,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
     /// that this node has notified of a change, by a wake-up or an invalidation, would miss the change and never be
     /// notified again.
     pub(super) fn is_stale(&self, range: RangeId, at: LogId, consistency: Consistency) -> bool {
-        // The index of a void (diverged) replica is not comparable. One with a full disk may have diverged undetected, but
-        // it notifies clients of no changes.
+        // The index of a replica that has diverged from the leader's log is not comparable. One with a full disk may have
+        // diverged undetected, but it notifies clients of no changes.
         let is_comparable = self.shards.replica_matches(range, |replica| {
             !replica.state().void
                 && !replica.is_read_only()

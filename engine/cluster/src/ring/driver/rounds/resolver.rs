@@ -18,7 +18,7 @@ enum Resolution<'a> {
     RetryNow(Op<'a>),
 }
 
-/// The operations of a round that must be retried, and whether to back off first.
+/// The proposed operations that must be retried, and whether to back off first.
 #[derive(Default)]
 pub(super) struct RoundResult<'a> {
     pub retries: Vec<Op<'a>>,
@@ -27,7 +27,7 @@ pub(super) struct RoundResult<'a> {
     pub has_progressed: bool,
 }
 
-/// Resolves the outcomes of the rounds of one command group.
+/// Turns the outcomes of a command group's operations into responses or retries.
 pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
     pub rounds: &'r Rounds<S, R>,
     pub consistency: Consistency,
@@ -36,7 +36,7 @@ pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
-    /// Stores the responses of a round in the response buffer, and returns the operations to retry.
+    /// Stores the responses to one batch of proposals in the response buffer, and returns the operations to retry.
     pub async fn resolve_round<'a>(
         &self,
         ops: Vec<Op<'a>>,

@@ -28,11 +28,12 @@ pub struct ResponseBuffer {
     unsized_count: usize,
     /// The number of responses before the current command group.
     group_start: usize,
-    /// The number of commands in the current group. Operations with higher indexes are parts of scattered commands.
+    /// The number of commands in the current group. Operations with higher indexes are the per-slot parts of multi-slot
+    /// commands.
     group_len: usize,
-    /// For each part of a scattered command, the index of that command.
+    /// For each per-slot part of a multi-slot command, the index of that command.
     part_commands: Vec<usize>,
-    /// The scattered command whose parts are being read, and the quota for their replies.
+    /// The multi-slot command whose parts are being read, and the quota for their replies.
     part_quota: Option<(usize, ReplyQuota)>,
     /// The index of the last command for which a write was submitted.
     last_write: usize,
@@ -70,8 +71,8 @@ impl ResponseBuffer {
         &commands[..commands.iter().take_while(fits).count()]
     }
 
-    /// Begins a group of `commands` commands that are submitted together. `owners` maps each part of a scattered command to
-    /// that command. Responses default to `Failure::Unknown`.
+    /// Begins a group of `commands` commands that are submitted together. `owners` maps each part of a multi-slot command
+    /// to that command. Responses default to `Failure::Unknown`.
     pub fn begin_group(&mut self, commands: usize, owners: Vec<usize>) {
         self.group_start = self.responses.len();
         let len = self.group_start + commands + owners.len();
@@ -80,7 +81,7 @@ impl ResponseBuffer {
         (self.part_quota, self.last_write) = (None, 0);
     }
 
-    /// Removes and returns the responses to the parts of the current group's scattered commands.
+    /// Removes and returns the responses to the parts of the current group's multi-slot commands.
     pub fn take_parts(&mut self) -> Vec<Response> {
         self.responses.split_off(self.group_start + self.group_len)
     }
@@ -135,8 +136,8 @@ impl ResponseBuffer {
         self.is_cut_off(operation)
     }
 
-    /// Charges the reply to a part against `max_bytes`, which the parts of a command share. Returns the reply, or an error
-    /// if the quota is exceeded.
+    /// Charges the reply to one part of a multi-slot command against `max_bytes`, which all its parts share. Returns the
+    /// reply, or an error if the quota is exceeded.
     pub fn charge(&mut self, operation: usize, reply: Reply, max_bytes: u64) -> Reply {
         if operation < self.group_len {
             return reply;

@@ -49,7 +49,7 @@ pub struct EffectQueue<S: Storage, R: Runtime> {
     /// The number of barriers that are queued or in progress.
     barrier_count: usize,
     pub snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
-    /// Piggybacked reads whose entries have not been applied yet.
+    /// Pipelined reads that each run when the preceding write's entry is applied (piggybacked reads).
     pub piggybacked: Vec<PositionedRead<S, R>>,
     /// The number of client writes that this node has accepted for the range.
     pub writes: u64,
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
         Some(item)
     }
 
-    /// Takes the piggybacked reads of the entries up to `upto`, in log order.
+    /// Takes the reads that wait for the entries up to `upto` to be applied, in log order.
     pub fn take_piggybacked(&mut self, upto: Index) -> Vec<PositionedRead<S, R>> {
         let is_due = |(after, _): &mut PositionedRead<S, R>| after.index <= upto;
         let mut due: Vec<_> = self.piggybacked.extract_if(.., is_due).collect();

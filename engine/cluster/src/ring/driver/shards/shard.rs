@@ -19,13 +19,13 @@ use trilith_store::{Error, Result, Runtime, Storage};
 
 /// A notification from the shards to the driver's upper layers.
 pub enum Upcall {
-    /// The replica of a range under exclusive ownership has input to process.
+    /// A range must leave the single-replica fast path, because its Raft replica has input to process.
     Reclaim(RangeId),
-    /// Another node has sent a call to a range that this node leads.
+    /// Another node has sent an RPC (a script, transaction or `WATCH`) for a range that this node leads.
     Call(Call),
     /// A shard has a newer cluster map.
     Map(Box<ClusterMap>),
-    /// The storage has failed.
+    /// The node has stopped, because its storage has failed or the host has stopped it.
     Failed,
 }
 
@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
     }
 }
 
-/// The piggybacked reads of a request, each with the position of the preceding write within the request.
+/// The reads that are pipelined between a request's writes, each with the position of the preceding write in the request.
 type UnboundReads<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
 
 /// The replicas of some ranges, with their pending effects and requests.
@@ -68,7 +68,7 @@ pub struct Shard<S: Storage, R: Runtime> {
     pub mux: ReplicaMux,
     pub queues: SortedMap<RangeId, EffectQueue<S, R>>,
     pub requests: Requests,
-    /// The piggybacked reads of requests whose log positions are not known yet.
+    /// The pipelined reads of write requests whose log positions are not known yet.
     pub unbound_reads: Queue<UnboundReads<S, R>>,
     pub effects: Vec<MuxEffect>,
     /// The ranges whose effect queues may be able to advance.
@@ -77,7 +77,7 @@ pub struct Shard<S: Storage, R: Runtime> {
     /// Whether the shard has been stepped since the last flush.
     has_buffered_effects: bool,
     map_version: u64,
-    /// Whether the storage has failed, after which no job is started.
+    /// Whether the node has stopped, for example after a storage failure. From then on, no job is started.
     has_stopped: bool,
 }
 
@@ -189,8 +189,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         }
     }
 
-    /// Binds a request's piggybacked reads to log positions, now that its first entry is known, and adds them to the
-    /// range's queue.
+    /// Binds a request's pipelined reads to log positions, now that its first entry is known, and adds them to the range's
+    /// queue.
     fn bind_reads(&mut self, request: RequestId, range: RangeId, first: LogId) {
         if let Some(reads) = self.unbound_reads.remove(request)
             && let Some(queue) = self.queues.get_mut(&range)

@@ -197,8 +197,9 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         Ok(encode(&self.register(range, call, lease_end_ms).await?))
     }
 
-    /// Reads the fingerprints, and then registers the keys. This order ensures that every write acknowledged before `WATCH`
-    /// has been applied locally. A write in between shows in the fingerprints, unless it changed nothing.
+    /// Reads the keys' fingerprints (of value and expiry time), and then registers the keys. This order ensures that every
+    /// write acknowledged before `WATCH` has been applied locally. A write in between shows in the fingerprints, unless it
+    /// changed nothing.
     async fn register(
         &self,
         range: RangeId,
@@ -223,7 +224,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                 self.registry.add(id, &keys, scope);
             }
             None if self.cluster.is_upgraded() => return Err(Outcome::NotLeader(None)),
-            // During an upgrade, the leader may not support calls. Without a registration, the transaction aborts.
+            // During an upgrade, the leader may not support remote registration. Without a registration, the transaction
+            // aborts.
             None => {}
         }
         Ok((self.env.id, fingerprints))

@@ -17,7 +17,7 @@ impl Cluster {
             .for_each(|node| node.store().set_limits(TINY_LIMITS));
     }
 
-    /// Waits for the sweep to finish, and returns the number of values that have chunks.
+    /// Waits for garbage collection to finish, and returns the number of values that have chunks.
     pub(crate) fn count_chunked_values(&self, index: usize) -> usize {
         self.sleep_ms(4_000);
         let db = self.node(index).store().db();
@@ -39,7 +39,7 @@ impl Cluster {
     }
 }
 
-/// Starts three nodes with a 150-member sorted set `from`, and a one-member sorted set `to` for builds to replace.
+/// Starts three nodes with a 150-member sorted set `from`, and a one-member sorted set `to` for commands to overwrite.
 fn cluster_with_source() -> Cluster {
     let cluster = Cluster::standalone(3);
     cluster.use_tiny_limits();
@@ -48,7 +48,8 @@ fn cluster_with_source() -> Cluster {
     cluster
 }
 
-/// Runs the build once per log entry that it writes: calls `interfere` after that entry, then `check` with the reply.
+/// Runs the incremental command `line` once per log entry that it writes: calls `interfere` after that entry, then `check`
+/// with the reply.
 fn at_every_increment(
     line: &str,
     interfere: impl Fn(&mut Cluster, usize),
@@ -98,7 +99,7 @@ fn a_crash_at_any_increment_leaves_the_old_or_the_new_value() {
 
 #[test]
 fn a_write_to_the_source_at_any_increment_is_not_lost() {
-    // The write bypasses the hold on the key, like a write that was already in flight.
+    // The write bypasses the key lock, like a write that was already in flight.
     let write = |cluster: &mut Cluster, leader: usize| {
         let (parts, write) = (&cluster.node(leader).inner, command("ZADD from 0 late"));
         let written = parts.rounds.run_on(0, &write, Consistency::default());

@@ -1,4 +1,4 @@
-//! The wire encoding of calls between drivers, and of their results.
+//! The wire encoding of calls (RPCs) between drivers, and of their results.
 //!
 //! Nodes of different releases exchange these during an upgrade. postcard identifies variants and fields by position, so
 //! reordering them compiles, passes every other test, and breaks mixed clusters. Never change an expectation here.

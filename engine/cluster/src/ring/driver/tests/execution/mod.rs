@@ -1,4 +1,4 @@
-//! Tests of command execution: pipelines, transactions, scripts, blocking commands and incremental builds.
+//! Tests of command execution: pipelines, transactions, scripts, blocking commands and incrementally written results.
 
 mod atomic;
 mod blocking;

@@ -1,4 +1,4 @@
-//! Speculative execution: jobs whose first run is concurrent with other writes.
+//! Speculative execution: scripts and transactions whose first run is concurrent with other writes.
 
 use crate::ring::driver::route::CROSSSLOT;
 use crate::ring::driver::tests::*;
@@ -65,7 +65,7 @@ fn run_with_concurrent_write(mode: Mode, text: &str, write: &str) -> Reply {
     replies.lock().pop().unwrap()
 }
 
-/// Key counts are not versioned, so a pin does not isolate them.
+/// Key counts are not versioned, so a pinned snapshot does not isolate them.
 #[test]
 fn dbsize_in_a_transaction_is_consistent_with_its_reads() {
     let text = "GETRANGE {n}cold 0 0; EXISTS n; DBSIZE";

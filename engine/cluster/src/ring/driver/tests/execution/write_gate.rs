@@ -1,8 +1,8 @@
-//! The write gate of a range with a single replica, in a multi-node cluster.
+//! Write admission for a range with a single replica, in a multi-node cluster.
 
 use crate::ring::driver::tests::*;
 
-/// A range with one replica is normally owned by the driver, whose local writes bypass the replica's write gate.
+/// A range with one replica normally takes the fast path, on which local writes bypass the Raft replica's write admission.
 #[test]
 fn a_write_does_not_overtake_a_script_that_waits_for_the_disk() {
     let mut cluster = Cluster::new(2, (1, 1, 1));

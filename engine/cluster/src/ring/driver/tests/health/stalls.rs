@@ -22,7 +22,7 @@ fn survives_hung_reads(mode: Mode, mutation: Option<Mutation>) -> bool {
     cluster.client(leader, vec![vec![command("APPEND {n}cold !")]]);
     cluster.sleep_ms(100);
     assert!(!cluster.machines[leader].storage.held().is_empty());
-    // A plain write would be acknowledged through its receipt, but a script needs the leader's state.
+    // A plain write would be acknowledged once the follower applies it, but a script needs the leader's state.
     let script = cluster.script(follower, "SET n written");
     let replies = cluster.client(follower, vec![vec![script]; 3]);
     cluster.sleep_ms(10_000);

@@ -3,7 +3,7 @@
 use crate::ring::driver::expiry::MAX_LAZY_REMOVALS;
 use crate::ring::driver::tests::*;
 
-/// Starts a standalone cluster with the expiry sweep disabled.
+/// Starts a standalone cluster with background expiry disabled.
 fn cluster_without_sweep(nodes: usize) -> Cluster {
     let cluster = match nodes {
         1 => Cluster::single_standalone_node(),
@@ -13,7 +13,8 @@ fn cluster_without_sweep(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Creates the hash `h` with the live fields `plain` and `timed`, and so many expired fields that reads need a search.
+/// Creates the hash `h` with the live fields `plain` and `timed`, and so many expired fields that reads must first search
+/// for the live ones on a snapshot.
 fn expire_most_fields(cluster: &Cluster) {
     cluster.query(0, "HSET h plain 1");
     cluster.query(0, "HSETEX h EX 9999 FIELDS 1 timed 2");

@@ -1,4 +1,4 @@
-//! Hash field expiry: in every layout, in builds and in the AOF, and background removal of expired fields.
+//! Hash field expiry: in every layout, in incremental copies and in the AOF, and background removal of expired fields.
 
 use trilith_store::random::Random;
 

@@ -78,7 +78,7 @@ fn large_pops_return_the_removed_elements_in_pages() {
         (1, "ZPOPMAX {k}z 550", "ZREVRANGE {k}z 0 549 WITHSCORES"),
     ] {
         let (expected, reply) = (cluster.query(0, read), cluster.run_paged(index, pop));
-        // The sweep frees the elements before they are sent.
+        // Garbage collection frees the elements before they are sent.
         cluster.sleep_ms(2_000);
         let bytes = |reply| cluster.stream_reply(reply).unwrap();
         assert!(bytes(&reply) == bytes(&expected), "{pop}");

@@ -51,8 +51,8 @@ fn a_restarted_follower_catches_up_from_the_log_on_disk() {
     assert_eq!(snapshot_count(&cluster), before);
 }
 
-/// Regression: with R=1, the follower forwarded its probe to a leader that had not applied the push, and the client was
-/// never woken again.
+/// Regression: with R=1, the follower forwarded a blocked client's read to a leader that had not applied the push, and the
+/// client was never woken again.
 #[test]
 fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the_push() {
     let cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 1, 1));

@@ -149,7 +149,8 @@ fn large_replies_to_forwarded_reads_are_returned_in_small_batches() {
     }
 }
 
-/// A script or build that started on a leader may request the write gate after the range has moved to other nodes.
+/// A script or incremental write that started on a leader may request that writes be blocked after the range has moved to
+/// other nodes.
 #[test]
 fn a_request_for_a_removed_replica_is_redirected_immediately() {
     let (cluster, range) = (Cluster::new(4, MAJORITY), range_of_key("key"));
@@ -161,7 +162,8 @@ fn a_request_for_a_removed_replica_is_redirected_immediately() {
     assert!(is_redirected, "{outcome:?}");
 }
 
-/// A leader may be re-elected while it builds a job's large value. By then, the origin node has resent the job.
+/// A leader may be re-elected while it incrementally writes the large result of a forwarded job. By then, the origin node
+/// has resent the job.
 #[test]
 fn a_job_from_an_earlier_term_has_no_effect() {
     let cluster = Cluster::standalone(3);
