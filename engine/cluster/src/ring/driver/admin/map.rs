@@ -40,8 +40,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
     }
 
-    /// Makes the host persist a cluster map from another node. Returns true if that is still in progress, in which case the
-    /// map is adopted when it completes.
+    /// Persists a cluster map from another node, through the transport. Returns true if that is still in progress, in which
+    /// case the map is adopted when it completes.
     pub fn defer_until_persisted(self: &Arc<Self>, map: &ClusterMap) -> bool {
         if map.version <= self.cluster.map_version() {
             return false;
@@ -213,7 +213,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     }
 
     /// Returns the proposal that completes an upgrade, if this node leads the meta range and every member supports the new
-    /// semantics.
+    /// semantics version.
     pub(super) fn upgrade_proposal(&self) -> Option<Proposal> {
         if self.cluster.semantics() >= SEMANTICS || !self.shards.leads(META) {
             return None;

@@ -22,7 +22,7 @@ pub struct Admin<S: Storage, R: Runtime> {
     logs: Arc<Logs<S, R>>,
     /// Whether a background proposal from `update_map` is in progress.
     is_updating_map: AtomicBool,
-    /// The newest cluster map version that was passed to the host to persist.
+    /// The newest cluster map version that was passed to the transport to persist.
     persisting_version: AtomicU64,
 }
 

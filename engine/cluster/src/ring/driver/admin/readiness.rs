@@ -1,4 +1,5 @@
-//! Checks that local replicas have caught up: after a start, and with their leaders before another node may be stopped.
+//! Checks that local replicas have caught up: with their own logs after a start, and with their leaders before a
+//! rolling restart stops the next node.
 
 use super::Admin;
 use crate::ring::driver::RequestGroup;
@@ -58,7 +59,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Returns the lagging ranges. The test is a strong read, which succeeds once the replica has applied a confirmed
     /// leader's commit index.
     pub async fn lagging_ranges(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
-        // An owned range has no other voter, and every acknowledged write is applied.
+        // A range on the single-replica fast path cannot lag: it has no other voter, and every acknowledged write is
+        // applied.
         ranges.retain(|&range| !self.logs.solo.owns(range) && self.counts_for_quorum(range));
         let group = RequestGroup::default();
         for &range in &ranges {
@@ -73,8 +75,9 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         ranges
     }
 
-    /// Excludes learners, as a move may take hours or be paused. Also excludes a replica that was moved away while this
-    /// node was down, as no leader will ever contact it.
+    /// Whether the local replica must catch up before the node is ready. Excludes learners, as rebalancing may take
+    /// hours or be paused. Also excludes a replica that was moved away while this node was down, as no leader will ever
+    /// contact it.
     fn counts_for_quorum(&self, range: RangeId) -> bool {
         let is_wanted = (self.cluster.map())
             .is_none_or(|map| map.target_placement(range).0.contains(&self.env.id));

@@ -14,7 +14,8 @@ use trilith_store::{Runtime, Storage};
 pub struct RangeStatus {
     /// The range's ID.
     pub range: RangeId,
-    /// `master`, `voter`, `learner`, `candidate` or `void`.
+    /// `master` (leader), `voter` (voting follower), `learner`, `candidate` or `void` (diverged from the leader, and
+    /// unusable until a snapshot replaces it).
     pub role: String,
     /// The leader known to this replica.
     pub leader: Option<NodeId>,

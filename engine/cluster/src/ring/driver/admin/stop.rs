@@ -47,15 +47,16 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             self.env.sleep_ms(POLL_INTERVAL_MS).await;
             ranges = self.transferable_ranges();
         }
-        // Decline handovers only from now on, or nodes that stop simultaneously would wait for each other to take over.
+        // Decline leadership transfers only from now on, or nodes that stop simultaneously would wait for each other to
+        // take over.
         (self.shards).step_each(|shard, now| shard.step(now, MuxInput::Stopping));
         // In-flight requests are redirected to the new leader. If they were dropped, their outcome would be unknown.
         if !led.is_empty() {
             // A leader is deposed when the election begins, which a slow disk may prolong.
             (env.wait_while(deadline_ms, || self.lacks_leader(&led))).await;
             self.env.sleep_ms(LINGER_MS).await;
-            // Writes that waited for the handover have been forwarded by now, and may be slow. Their clients can only be
-            // redirected when they send their next request.
+            // Writes that waited for the leadership transfer have been forwarded by now, and may be slow. Their clients
+            // can only be redirected when they send their next request.
             self.await_pending_writes(deadline_ms).await;
             self.env.sleep_ms(LINGER_MS).await;
         }

@@ -18,7 +18,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         *self.inner.health.host.lock() = health;
     }
 
-    /// Records that the host has been unresponsive to clients until now. Writes from clients that have disconnected are
+    /// Records that the server has been unresponsive to clients until now. Writes from clients that have disconnected are
     /// dropped.
     pub fn record_outage(&self) {
         self.inner.env.outages.extend(self.inner.env.now_ms());
@@ -55,8 +55,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.health.witness.verify(node, address, claim)
     }
 
-    /// Applies the verdict of a peer that this node has admitted. Verdicts of other peers must be ignored, as they may be
-    /// running from copied data directories.
+    /// Applies a peer's decision on whether to admit this node. This node must have admitted that peer. Verdicts of other
+    /// peers must be ignored, as they may be running from copied data directories.
     pub fn apply_verdict(&self, witness: NodeId, verdict: Verdict) {
         if self.inner.health.witness.on_verdict(witness, verdict) {
             self.inner.health.mark_lagging();
@@ -73,7 +73,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.health.witness.is_rolled_back()
     }
 
-    /// The peer's verdict that has stopped the node, if any. The node's process should then exit.
+    /// The rejection by a peer that has stopped the node, if any. The node's process should then exit.
     pub fn fatal_verdict(&self) -> Option<&Verdict> {
         self.inner.health.witness.fatal_verdict()
     }

@@ -1,4 +1,4 @@
-//! The host's interface to a running node.
+//! The interface to a running node for its host: the server, simulator or other program that embeds it.
 
 mod health;
 
@@ -111,8 +111,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.cluster.is_upgraded()
     }
 
-    /// Runs WATCH: registers keys with the leaders of their ranges, and reads their fingerprints. While a client has
-    /// watches, its reads must be [strong](Consistency::strong).
+    /// Runs WATCH: registers keys with the leaders of their ranges, and reads fingerprints of their values and expiry
+    /// times. While a client has watches, its reads must be [strong](Consistency::strong).
     ///
     /// # Errors
     /// The error reply for the client. None of the keys is then watched.
@@ -134,8 +134,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.watches.client_key_count()
     }
 
-    /// Processes packets from other nodes. Yields so that other ready tasks can batch their effects with these, and returns
-    /// once the effects have been started.
+    /// Processes packets from other nodes. Yields so that other ready tasks can batch their I/O with that of these packets,
+    /// and returns once the I/O has been started.
     pub async fn receive(&self, packets: Vec<Packet>) {
         for packet in packets {
             self.inner.receive(packet);
@@ -194,7 +194,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         into_replies(self.inner.dispatcher.execute(batch, consistency).await)
     }
 
-    /// Creates the batch for a new client, which reuses it for all of its commands.
+    /// Creates the command batch for a new client, which reuses it for all of its commands.
     pub fn new_batch(&self) -> CommandBatch {
         self.inner.dispatcher.new_batch()
     }
@@ -288,7 +288,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Transfers the leadership of all ranges that have another voter, and rejects incoming transfers from then on. Returns
-    /// once the transfers have completed and propagated and the delayed writes have replies, or after three seconds.
+    /// once the transfers have completed and propagated and the writes that waited for them have replies, or after three
+    /// seconds.
     pub async fn step_down(&self) {
         self.inner.admin.step_down().await;
     }

@@ -1,8 +1,9 @@
 //! Prevents the blocked clients of one node from starving those of another, in standalone mode.
 //!
-//! The leader's clients see a push first, and would win every element. Each node therefore announces its oldest client for
-//! a key, if that client is still waiting after the key has changed. Nodes with newer clients reserve one element for it.
-//! This only orders the attempts: the log still decides who gets an element, and a lost message costs a short delay.
+//! The leader's clients see a push first, and would win every element. Each node therefore announces its longest-waiting
+//! client for a key to the others, if that client is still waiting after the key has changed. Nodes with newer clients
+//! reserve one element for it. This only orders the attempts: the log still decides who gets an element, and a lost
+//! message costs a short delay.
 
 use super::queues::{ClientId, QueueId};
 use crate::ring::ids::NodeId;
@@ -12,7 +13,7 @@ use trilith_store::sorted::SortedMap;
 /// Limits on the number of clients in one announcement, and on the length of their keys.
 pub(super) const MAX_ANNOUNCED: usize = 64;
 pub(super) const MAX_ANNOUNCED_KEY_BYTES: usize = 1_024;
-/// The wait after which a client is announced. Clients of a busy queue never wait this long.
+/// How long a client waits before it is announced to other nodes. Clients of a busy queue never wait this long.
 pub(super) const MIN_WAIT_MS: u64 = 50;
 /// An announcement expires unless it is repeated within this time.
 const ANNOUNCEMENT_TTL_MS: u64 = 300;
@@ -37,7 +38,8 @@ struct RemoteWaiter {
 }
 
 impl RemoteWaiters {
-    /// Replaces a node's announced clients. Returns the queues with a reservation for a client that is no longer waiting.
+    /// Replaces the blocked clients that a node has announced. Returns the queues with a reservation for a client that is
+    /// no longer waiting.
     pub(super) fn replace(
         &mut self,
         node: NodeId,

@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             return into_reply(self.execute_one(command, consistency).await);
         };
         let start = self.env.runtime.monotonic();
-        // Probes and rounds use one key at a time, so they would not detect keys in different slots.
+        // Later probes and pops use one key at a time, so they would not detect keys in different slots.
         if Route::of(&command, self.env.mode, self.cluster.is_single_node()) == Route::CrossSlot {
             return CROSSSLOT;
         }
@@ -131,7 +131,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     }
 
     /// Makes a new client's first attempt, and returns its reply unless it must wait. A pop is submitted only if a key has
-    /// more elements than waiting clients: it must not overtake them, and idle workers must not fill the log.
+    /// more elements than waiting clients: it must not overtake them, and clients that find their keys empty must not fill
+    /// the log with failed pops.
     async fn first_attempt(
         &self,
         request: &Request,
@@ -165,7 +166,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         BlockingCommand::non_null(into_reply(response))
     }
 
-    /// Runs the rounds assigned to a client until it has a reply, or `end` completes.
+    /// Serves each ready queue in which this client is the first idle one, until the client has a reply or `end` completes.
     async fn run_rounds(
         &self,
         ticket: &QueueTicket<'_>,
@@ -210,7 +211,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let mut responses = responses.into_iter();
             for (client, denial) in clients.iter().zip(denials) {
                 if denial.is_some() {
-                    // A reply triggers another round, which offers the element to the next client.
+                    // A reply marks the queue as ready again, so the element is offered to the next client.
                     round.release_next(denial);
                     continue;
                 }
@@ -232,7 +233,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         }
     }
 
-    /// Schedules probes for keys whose changes are not applied on this node, and for keys whose last round failed.
+    /// Schedules probes for keys whose changes are not applied on this node, and for keys whose clients could not be served
+    /// at the last attempt.
     pub fn poll(&self) {
         self.waiters.poll(|range| !self.applies_locally(range));
         self.announce_waiters();

@@ -1,6 +1,8 @@
 //! The queues of blocked clients, without locking or I/O.
 //!
-//! Invariant: if a queue is ready and has no round in progress, its first idle client has been woken.
+//! A queue is ready if its key may have changed. In a round, one client reads the key and runs the commands of as many
+//! clients as there are elements. Invariant: if a queue is ready and has no round in progress, its first idle client has
+//! been woken.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -47,7 +49,7 @@ pub(super) struct QueueId {
     pub(super) source: WaitSource,
 }
 
-/// The reason that a queue needs a round.
+/// The reason that a queue's key must be checked for elements again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReadyCause {
     /// The store reported a change of the key.
@@ -59,9 +61,9 @@ enum ReadyCause {
 #[derive(Debug, Default)]
 struct Queue {
     clients: BTreeSet<ClientId>,
-    /// Set if the key may have changed since the last round began. A client's keys are served in this order.
+    /// Set if the key may have changed since it was last probed. A client's keys are served in this order.
     ready_since: Option<(u64, ReadyCause)>,
-    /// The cause of the round in progress.
+    /// Set while a task is serving the queue, to the reason that the queue became ready.
     round: Option<ReadyCause>,
     /// The serial number of the last change of the key.
     last_change: u64,
@@ -88,7 +90,7 @@ struct Client {
     request: Request,
     queues: Arc<[QueueId]>,
     state: State,
-    /// A round skipped this client because it was not idle, so it may have missed a change.
+    /// One of the client's queues was served while the client was not idle, so it may have missed a change.
     was_skipped: bool,
     /// The client is leaving, and makes no further attempts.
     is_leaving: bool,
@@ -100,7 +102,7 @@ enum State {
     /// The client's first attempt is in progress.
     Arriving,
     Idle,
-    /// A round is running the client's command.
+    /// The task that serves one of the client's queues is running its command.
     Claimed,
     /// The wait has ended, with or without a reply.
     Done(Option<Reply>),
@@ -192,8 +194,7 @@ impl Queues {
         (self.members(id)).find(|(_, client)| client.state == State::Idle)
     }
 
-    /// Returns the client that must start the queue's next round now, and the serial number at which the queue became
-    /// ready.
+    /// Returns the client that must serve the queue now, and the serial number at which the queue became ready.
     fn next_runner(&self, id: &QueueId) -> Option<(ClientId, u64)> {
         let queue = self.queues.get(id).filter(|queue| queue.round.is_none())?;
         let (since, _) = queue.ready_since?;
@@ -216,7 +217,8 @@ impl Queues {
     fn set_ready_for(&mut self, id: &QueueId, cause: ReadyCause) {
         if let Some(queue) = self.queues.get_mut(id) {
             self.serial += 1;
-            // A change replaces a retry, so that keys are served in the order of their changes.
+            // A reported change takes precedence over a scheduled retry, so that keys are served in the order of their
+            // changes.
             queue.ready_since.take_if(|(_, earlier)| {
                 (*earlier, cause) == (ReadyCause::Retry, ReadyCause::Change)
             });
@@ -279,7 +281,8 @@ impl Queues {
         oldest
     }
 
-    /// Starts a round if this client is next to run one. Returns `None` once the client has its reply.
+    /// Returns a ready queue that this client must serve, and marks it as being served. Returns `None` once the client has
+    /// its reply.
     pub(super) fn poll_round(&mut self, caller: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
         let client = self.clients.get_mut(&caller);
         let Some(client) = client.filter(|client| !matches!(client.state, State::Done(_))) else {
@@ -307,8 +310,8 @@ impl Queues {
         self.wake_first(id);
     }
 
-    /// Whether the round is a retry whose first client has another key with an unprocessed change. The probe may have seen
-    /// a transaction that changed the other key first.
+    /// Whether the queue is being served as a retry, while another key of its first idle client has an unprocessed change.
+    /// The probe may have seen a transaction that changed the other key first.
     fn may_overtake(&self, id: &QueueId) -> bool {
         let is_retry = |queue: &Queue| queue.round == Some(ReadyCause::Retry);
         let has_changed =
@@ -323,7 +326,7 @@ impl Queues {
     /// Claims the first `count` idle clients of a queue for an attempt.
     pub(super) fn claim(&mut self, id: &QueueId, count: usize) -> Vec<(ClientId, Request)> {
         if count > 0 && self.may_overtake(id) {
-            // The next round is not a retry, so a key is requeued only once.
+            // Requeue the key as changed rather than as a retry, so that it is deferred only once.
             self.set_ready_for(id, ReadyCause::Change);
             return Vec::new();
         }

@@ -174,7 +174,7 @@ impl QueueTicket<'_> {
         });
     }
 
-    /// Waits until this client must run a round. Returns `None` once it has its reply.
+    /// Waits until this client must serve one of its queues. Returns `None` once it has its reply.
     pub(super) async fn next_round(&self) -> Option<QueueRound<'_>> {
         let waiters = self.waiters;
         let due = poll_fn(|context| {
@@ -205,7 +205,8 @@ impl Drop for QueueTicket<'_> {
     }
 }
 
-/// Exclusive access for serving a queue once. If it is dropped unfinished, the next client starts another round.
+/// Exclusive access for one pass over a queue: probing its key and serving its clients. If it is dropped unfinished, the
+/// next client starts another pass.
 pub(super) struct QueueRound<'a> {
     pub(super) queue: QueueId,
     waiters: &'a Waiters,
@@ -233,7 +234,8 @@ impl QueueRound<'_> {
             return;
         };
         self.waiters.update(|queues| {
-            // Rounds repeat until one finds nothing: a failed pop leaves its element, and element counts may be estimates.
+            // Serve the queue again until no client gets a reply: a failed pop leaves its element, and element counts may
+            // be estimates.
             if reply.is_some() {
                 queues.set_ready(&self.queue);
             }
@@ -241,7 +243,7 @@ impl QueueRound<'_> {
         });
     }
 
-    /// Schedules another round for the next poll.
+    /// Schedules the queue to be served again at the next poll.
     pub(super) fn retry_later(&self) {
         let mut queues = self.waiters.queues.lock();
         queues.retries.insert(self.queue.clone());

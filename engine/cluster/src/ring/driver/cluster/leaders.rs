@@ -34,7 +34,7 @@ pub(super) struct Leaders {
     refreshed_ms: AtomicU64,
     /// Whether leadership or the timeout extension (slack) has changed since the last refresh.
     is_stale: AtomicBool,
-    /// Non-members that have sent a report since the last announcement. They receive the next one.
+    /// Non-members that have sent a health report since this node last broadcast its own. They receive the next one.
     non_members: Mutex<SortedSet<NodeId>>,
 }
 
@@ -56,14 +56,15 @@ struct PublishedState {
     /// The ranges that this node led at the last refresh.
     led: Vec<(RangeId, Term)>,
     report: HealthReport,
-    /// The time of the next periodic announcement.
+    /// The time of the next periodic broadcast of the led ranges and the health report.
     next_announcement_ms: u64,
     /// The newest known term of each range. Leaders of earlier terms are ignored.
     terms: SortedMap<RangeId, Term>,
 }
 
 impl PublishedState {
-    /// Drops claims from past terms, so that a former leader never redirects a client to an even earlier one.
+    /// Drops leadership claims from past terms, so that a former leader never redirects a client to an even earlier
+    /// one.
     fn drop_outdated(&mut self, local_terms: &[(RangeId, Term)], claims: &mut LeaderClaims) {
         let claimed = claims.iter().map(|(&range, &(term, _))| (range, term));
         for (range, term) in claimed.chain(local_terms.iter().copied()) {
@@ -93,7 +94,7 @@ struct LocalReport {
     /// The voters of the ranges in `led`.
     voters: SortedSet<NodeId>,
     progress: MoveProgress,
-    /// The number of moving ranges in each shard.
+    /// The number of ranges that are being rebalanced in each shard.
     moving: Vec<usize>,
 }
 

@@ -16,7 +16,7 @@ use trilith_store::{Runtime, Storage};
 
 /// The timeout for an ordinary request to another node.
 pub const REQUEST_TIMEOUT_MS: u64 = 1_500;
-/// Time for the transport to send a timeout extension request before this thread becomes busy with the large value.
+/// A pause before a large write, so that the request to extend timeouts is sent before the value occupies this thread.
 const SLACK_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Broadcasts a message that needs semantics 4, if all members support it.
+    /// Broadcasts a message that needs semantics version 4, if all members support it.
     pub fn notify_members(&self, message: &PeerMessage) {
         if self.is_upgraded() {
             self.broadcast(message);

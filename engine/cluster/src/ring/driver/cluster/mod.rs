@@ -36,7 +36,7 @@ pub struct Cluster<S: Storage, R: Runtime> {
     condition: Mutex<Condition>,
     leaders: Leaders,
     members: Mutex<SortedMap<NodeId, MemberState>>,
-    /// The smallest quota that another member has announced, whether or not it is up now.
+    /// The smallest per-command memory quota that another member has announced, whether or not it is up now.
     smallest_quota: AtomicU64,
     slack: Mutex<Slack>,
     /// Requests to the drivers of other nodes.
@@ -87,7 +87,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Whether every member supports semantics 4, which introduced calls, memory quotas and eviction.
+    /// Whether every member supports semantics version 4, which introduced forwarding of scripts and WATCH, memory quotas
+    /// and eviction.
     pub fn is_upgraded(&self) -> bool {
         self.semantics() >= 4
     }

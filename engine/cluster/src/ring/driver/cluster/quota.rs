@@ -1,4 +1,5 @@
-//! The memory quota recorded in new entries. Every replica applies them, so it is the smallest quota of any member.
+//! The per-command memory quota recorded in new entries. Every replica applies them, so it is the smallest quota of any
+//! member.
 //!
 //! Members announce their quotas in heartbeats. A member that has not announced one yet, or has restarted with less memory,
 //! may have to apply an entry with a larger quota. It then exceeds its budget for that entry, which is too minor to justify
@@ -17,7 +18,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         Quota::Memory(self.env.store.max_command_bytes().min(others))
     }
 
-    /// Returns the quota, limits and semantics to record in new entries, or `None` while a member supports neither
+    /// Returns the quota, limits and semantics version to record in new entries, or `None` while a member supports neither
     /// collections nor databases.
     pub fn apply_params(&self) -> Option<ApplyParams> {
         let semantics = self.semantics();
@@ -32,7 +33,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         })
     }
 
-    /// Returns the quota, limits and semantics for commands that run on an overlay and are logged as effects.
+    /// Returns the quota, limits and semantics version for commands that run on an overlay (a private write buffer) and log
+    /// only their resulting writes.
     pub fn overlay_params(&self) -> ApplyParams {
         let semantics = self.semantics();
         let quota = match semantics {

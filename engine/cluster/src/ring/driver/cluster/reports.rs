@@ -28,7 +28,7 @@ impl MemberState {
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
-    /// Returns this node's most recently assessed condition.
+    /// Returns this node's most recently assessed health state.
     pub fn condition(&self) -> Condition {
         *self.condition.lock()
     }

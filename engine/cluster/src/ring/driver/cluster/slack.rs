@@ -11,9 +11,9 @@ use trilith_store::sorted::SortedMap;
 /// Smaller transfers complete well within an election timeout.
 pub const LARGE_TRANSFER_BYTES: usize = 4 << 20;
 const MAX_SLACK_MS: u64 = 30_000;
-/// A leader's silence is attributed to a transfer if it starts at most this long before the slack request.
+/// A leader's silence is attributed to a transfer if it starts at most this long before the request to extend timeouts.
 const WINDOW_BEFORE_MS: u64 = 200;
-/// A leader's silence is attributed to a transfer if it starts at most this long after the slack request.
+/// A leader's silence is attributed to a transfer if it starts at most this long after the request to extend timeouts.
 const WINDOW_AFTER_MS: u64 = 500;
 /// Client requests wait this much longer than followers, so that they outlast an election.
 const ELECTION_MARGIN_MS: u64 = 2_000;
@@ -22,7 +22,7 @@ const ELECTION_MARGIN_MS: u64 = 2_000;
 /// failure.
 #[derive(Default)]
 pub struct Slack {
-    /// For each extension, the time window in which a leader's silence must start to qualify.
+    /// Maps each timeout extension, in milliseconds, to the time window in which a leader's silence must start to qualify.
     granted: SortedMap<u64, (u64, u64)>,
     /// The sizes of the large writes in progress for this node's clients.
     pub writes: Vec<usize>,

@@ -19,9 +19,10 @@ pub struct View {
     /// For each range, whether its route is a known leader. Clients are redirected only to known leaders, as two nodes that
     /// guess could redirect to each other.
     pub has_leader: Vec<bool>,
-    /// Members that have been silent for longer than an election takes.
+    /// Members that are disconnected, or silent for two election timeouts plus any extension. Includes this node if it has
+    /// failed.
     pub unreachable: SortedSet<NodeId>,
-    /// The conditions that this node and the reachable members have reported. Members of older versions report none.
+    /// The health states that this node and the reachable members have reported. Members of older versions report none.
     pub conditions: SortedMap<NodeId, Condition>,
     /// Members that have failed repeatedly and may not regain leadership yet.
     pub on_probation: Vec<NodeId>,

@@ -41,7 +41,7 @@ pub struct Counters {
 pub struct StoreStats {
     /// The number of keys, including expired keys that have not been removed yet.
     pub keys: u64,
-    /// The number of keys that have a deadline.
+    /// The number of keys that have an expiry time.
     pub keys_with_deadline: u64,
     /// Reads that found their key.
     pub hits: u64,

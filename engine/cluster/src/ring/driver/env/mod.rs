@@ -1,4 +1,5 @@
-//! The host's resources for a node, and the node's run state: running, read-only or stopped.
+//! The resources that the host (the embedding program) provides to a node, and the node's run state: running, read-only
+//! or stopped.
 
 mod alerts;
 pub mod counters;

@@ -51,7 +51,7 @@ pub trait Transport: MaybeSend + MaybeSync + 'static {
         SEMANTICS
     }
 
-    /// The oldest semantics of nodes that the transport admits.
+    /// The oldest semantics version of nodes that the transport admits.
     fn oldest_semantics(&self) -> u8 {
         SEMANTICS
     }
@@ -76,8 +76,8 @@ pub trait Observer: fmt::Debug + MaybeSend + MaybeSync {
     /// Called for each event of a local replica, in order. Must return quickly and must not call the driver.
     fn on_event(&self, range: RangeId, event: Event);
 
-    /// Called for each exchange between a replica and its driver, for checkers that track logs and states entry by entry.
-    /// Runs under the replica's lock, with the same restrictions as [`Self::on_event`].
+    /// Called for each input to a replica and each action that it requests, for checkers that track logs and states entry
+    /// by entry. Runs under the replica's lock, with the same restrictions as [`Self::on_event`].
     fn on_exchange(&self, _range: RangeId, _exchange: Exchange<'_>) {}
 }
 
@@ -88,7 +88,7 @@ pub enum Exchange<'a> {
     Restored(&'a RecoveredReplica),
     /// A new, empty replica was created.
     Created(Member),
-    /// An effect that the replica requests.
+    /// An action that the replica requests, such as an append or a message.
     Effect(&'a Effect),
     /// An input to the replica.
     Input(&'a Input),
@@ -116,7 +116,7 @@ pub struct DriverOptions {
     pub health: HealthOptions,
     /// The number of shards that the node's ranges are divided among, normally one per processor.
     pub shards: usize,
-    /// The interval between scrubs of successive locally led ranges.
+    /// The interval between scrubs (comparisons of the replicas' digests) of successive locally led ranges.
     pub scrub_interval: Duration,
     /// Bytes of WAL retained on disk, so that a returning replica can catch up without a snapshot.
     pub wal_retention: u64,

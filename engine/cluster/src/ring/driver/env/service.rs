@@ -1,4 +1,4 @@
-//! The interface through which a node's host serves the hosts of other nodes.
+//! The interface through which a node's host (the embedding program) handles scripts and queries from other nodes.
 
 use std::pin::Pin;
 use std::sync::Arc;

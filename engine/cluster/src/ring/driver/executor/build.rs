@@ -1,4 +1,5 @@
-//! Executes a [`BuildPlan`]: reads a pinned state, and logs the chunks of the resulting value in bounded increments.
+//! Executes a [`BuildPlan`]: computes a large result, such as that of SUNIONSTORE, from a snapshot, and logs its chunks
+//! in entries of bounded size, called increments.
 
 use std::sync::Arc;
 
@@ -20,15 +21,16 @@ use trilith_store::{Error, Runtime, Storage};
 use crate::ring::driver::response::into_reply;
 use crate::ring::driver::{Consistency, Env, Failure, Handles, Op, Rounds, Shards};
 
-/// Further builds wait, because each uses up to an eighth of a command's memory quota.
+/// The number of large values that may be built at once. Each uses up to an eighth of a command's memory quota.
 pub(super) const MAX_CONCURRENT_BUILDS: usize = 4;
 
 /// The memory overhead of one element or chunk.
 const ITEM_OVERHEAD_BYTES: u64 = 32;
 
-/// The reason that a build failed. A failed build has no visible effect.
+/// The reason that a large value could not be built. The failed attempt has no visible effect.
 pub enum BuildError {
-    /// A source changed, the chunks were removed or the leader changed. The command must be planned again.
+    /// A source key changed, the chunks were garbage-collected or the leader changed. The command must be planned
+    /// again.
     Invalidated,
     /// An element occurs twice, or cannot be sorted.
     InvalidElement,
@@ -51,7 +53,7 @@ struct Builder<'a, S: Storage, R: Runtime> {
     stamp: BuildStamp,
 }
 
-/// Starts the builds of large values on this node.
+/// Builds large result values on this node, over several log entries.
 pub(super) struct BuildRunner<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     shards: Arc<Shards<S, R>>,
@@ -67,7 +69,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
         }
     }
 
-    /// Builds a value. The sweep removes the value unless it is linked to a key before `owner` releases its key hold.
+    /// Builds a value. It is garbage-collected unless it is linked to a key before `owner` releases its key lock.
     pub(super) async fn build(
         self: Arc<Self>,
         plan: BuildPlan,
@@ -131,7 +133,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             chunk: STAMP_CHUNK + 1,
         });
         while let Some(first) = next.take() {
-            // A scan pins memtables in memory, so it must not stay open while an increment waits for a flush.
+            // A scan pins memtables in memory, so it must not stay open while an append waits for a flush.
             let mut records = self.pin.scan(first.rest_of_value())?;
             let (mut chunks, mut bytes) = (Vec::new(), 0);
             while next.is_none()
@@ -252,7 +254,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         Sorter::new(Arc::clone(store.ranges().context()), run_bytes as usize)
     }
 
-    /// Returns the entries for the next increment, merging those with equal keys.
+    /// Returns the records for the next log entry, merging those with equal keys.
     async fn next_distinct(
         &self,
         sorted: &mut SortedRecords<'_, S>,
@@ -315,7 +317,8 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             error => return Err(BuildError::Failed(into_reply(error))),
         }
         self.stamp.increment_count += 1;
-        // Check the sources often at first, when writes that were in flight before the key hold are applied.
+        // Check the source keys often at first, when writes that were in flight before the key lock was taken are
+        // applied.
         let must_check = self.stamp.increment_count.is_power_of_two();
         match must_check && Box::pin(self.has_source_changed()).await? {
             true => Err(BuildError::Invalidated),
@@ -323,7 +326,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         }
     }
 
-    /// Yields, and then fails if the hold was released, leadership was lost or the node is stopping.
+    /// Yields, and then fails if the key lock was released, leadership was lost or the node is stopping.
     async fn yield_and_check(&self) -> Result<(), BuildError> {
         let BuildRunner { env, shards, .. } = self.runner;
         env.runtime.breathe().await;

@@ -1,4 +1,5 @@
-//! The commit path for jobs on an overlay: speculate if worthwhile, block other writes, run, commit.
+//! The commit path for jobs. A batch first runs optimistically if that is worthwhile. Then other writes are blocked, the
+//! batch is validated or run, and its writes are committed.
 
 use super::Executor;
 use super::job::{Deadline, Job, JobBatch, KeyScope, Progress};
@@ -69,7 +70,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             return Ok(output.progress);
         }
 
-        // A replica's write gate admits only one holder and has no queue, unlike the single node's gate.
+        // Only one task at a time can block a replica's write admission, and unlike on a single node, others are not
+        // queued.
         let _turn = match log {
             RangeLog::Solo(_) => None,
             RangeLog::Replicated(_) => self.lock_queue(batch.first()).await,
@@ -130,8 +132,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let (start, output) = run;
         // `WATCH`, scans and key counts are exact only while no write is being applied.
         let is_isolated = !output.has_used_all_keys && !batch.commands().any(Command::has_watches);
-        // On a replicated log, the run is not final if it saw an expired key, which must be logged with the write gate
-        // closed (rule 11), or if the term has changed, because the state may have been replaced.
+        // On a replicated log, the run is not final if it saw an expired key, which must be logged while other writes are
+        // blocked (rule 11), or if the term has changed, because the state may have been replaced.
         let is_current = |term| {
             output.effects.expired_in.is_empty() && self.shards.term_as_leader(range) == Some(term)
         };
@@ -160,7 +162,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         Ok(is_unchanged.await?)
     }
 
-    /// Adds a receipt for each forwarded job that wrote. A read-only job needs none, because it is safe to retry.
+    /// Adds a receipt for each forwarded job that wrote: its result, which the forwarding node can find in the log if the
+    /// leader fails. A read-only job needs none, because it is safe to retry.
     fn add_receipts(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
         for (job, progress) in batch.0.iter().zip(&output.progress) {
             if let Some(origin) = job.origin.filter(|_| progress.has_written) {
@@ -180,7 +183,7 @@ fn should_speculate(batch: JobBatch<'_>, is_solo: bool) -> bool {
     let Some(command) = batch.large_command() else {
         return batch.first().is_slow;
     };
-    // A large command records no read set, so only a single-replica log can validate its run. A write that declares all of
-    // its keys is limited by its quota, so a second run would cost more than speculation saves.
+    // A slow command without a script records no read set, so only a single-replica log can validate its run. A write that
+    // declares all of its keys is limited by its memory quota, so a second run would cost more than speculation saves.
     is_solo && (!command.is_write() || command.has_scans() || command.touches_any_range())
 }

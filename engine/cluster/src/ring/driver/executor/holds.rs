@@ -1,5 +1,5 @@
-//! Acquires holds on keys, and waits for their release. Writes wait on the node that their client is connected to, so each
-//! hold is sent to every member as a lease.
+//! Acquires advisory key locks, and waits for their release. Writes wait on the node that their client is connected to, so
+//! each lock is sent to every member as a lease.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use trilith_store::{Runtime, Storage};
 use crate::ring::driver::{Cluster, Env, Handles};
 use crate::ring::mux::PeerMessage;
 
-/// The lifetime of a remote hold, which its owner renews four times a second.
+/// The lifetime of another node's key lock, which its owner renews four times a second.
 const LEASE_MS: u64 = 1_500;
 
-/// A guard for a local hold on keys. Dropping the guard releases the hold.
+/// A guard for a key lock taken on this node. Dropping the guard releases the lock.
 pub struct HoldGuard<'a, S: Storage, R: Runtime> {
     holds: &'a KeyHolds<S, R>,
     owner: u64,
 }
 
 impl<S: Storage, R: Runtime> HoldGuard<'_, S, R> {
-    /// Adds keys even if another owner holds them, because waiting while owning a hold could deadlock.
+    /// Locks more keys, even if another owner has locked them, because waiting while holding a lock could deadlock.
     pub fn extend(&self, keys: &[Bytes]) {
         let hashes = keys.iter().map(|key| hash_key(key));
         (self.holds.env.store.key_holds()).add(self.owner, hashes, None);
@@ -39,7 +39,7 @@ impl<S: Storage, R: Runtime> Drop for HoldGuard<'_, S, R> {
     }
 }
 
-/// Manages local and remote holds on keys.
+/// Manages the advisory key locks of this node and of others.
 pub struct KeyHolds<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -53,8 +53,8 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
         }
     }
 
-    /// Acquires a hold, or fails with the owner of a conflicting one. Two builds that overwrite their common source would
-    /// otherwise invalidate each other.
+    /// Acquires a key lock, or fails with the owner of a conflicting one. Two commands that build large values and
+    /// overwrite their common source key would otherwise invalidate each other.
     pub fn try_acquire(&self, owner: u64, keys: &[Bytes]) -> Result<HoldGuard<'_, S, R>, u64> {
         let hashes = keys.iter().map(|key| hash_key(key));
         self.env.store.key_holds().try_add(owner, hashes)?;
@@ -62,7 +62,7 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
         Ok(HoldGuard { holds: self, owner })
     }
 
-    /// Waits for the current holds on the keys that `commands` write. Later holds are ignored, to avoid starvation.
+    /// Waits for the current locks on the keys that `commands` write. Later locks are ignored, to avoid starvation.
     pub async fn await_release(&self, commands: &[Command]) {
         let holds = self.env.store.key_holds();
         let writes = (commands.iter())
@@ -82,7 +82,7 @@ impl<S: Storage, R: Runtime> KeyHolds<S, R> {
         }
     }
 
-    /// Records another node's hold, or releases the hold if `keys` is empty.
+    /// Records another node's key lock, or releases the lock if `keys` is empty.
     pub fn on_remote_hold(&self, owner: u64, keys: Vec<u64>) {
         let holds = self.env.store.key_holds();
         match keys.is_empty() {

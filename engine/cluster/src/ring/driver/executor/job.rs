@@ -1,4 +1,4 @@
-//! Jobs: the commands of one client that need an overlay, and their state across runs.
+//! Jobs: the commands of one client that run on an overlay (a private write buffer), and their state across runs.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,12 +28,12 @@ pub enum KeyScope {
     NoKeys,
 }
 
-/// The deadline for appending a job's effects.
+/// The deadline for appending a job's writes to the log.
 #[derive(Clone, Copy, Debug)]
 pub enum Deadline {
     /// A time on the monotonic clock, in milliseconds.
     At(u64),
-    /// The deadline of a forwarded call, which the client's node may extend.
+    /// The deadline of a forwarded request, which the client's node may extend.
     OfCall(RequestId),
 }
 
@@ -43,19 +43,19 @@ impl Default for Deadline {
     }
 }
 
-/// Consecutive commands of one client that run on an overlay.
+/// Consecutive commands of one client that run on an overlay (a private write buffer).
 #[derive(Default)]
 pub struct Job {
     pub scope: KeyScope,
     pub commands: Vec<Command>,
     pub consistency: Consistency,
-    /// Whether the job is a single command that runs separately, may take long, and may use the whole quota.
+    /// Whether the job is a single command that runs separately, may take long, and may use the whole memory quota.
     pub is_slow: bool,
-    /// The forwarding node, if that node looks for the job's receipt in the log.
+    /// The forwarding node, if that node will look for the job's result in the log should the leader fail.
     pub origin: Option<CallOrigin>,
     pub deadline: Deadline,
     pub slow: Mutex<SlowJob>,
-    /// Scan results gathered concurrently with other writes, for reuse by the exclusive run.
+    /// Scan results gathered concurrently with other writes, for reuse by the run that blocks them.
     pub scans: Mutex<ScanCache>,
     pub searches: Mutex<SearchResults>,
     pub result: Mutex<Option<Result<Progress, Outcome>>>,
@@ -66,18 +66,18 @@ pub struct Job {
 pub struct Progress {
     /// The replies to the commands that have run.
     pub replies: Vec<Reply>,
-    /// Whether the next command must run as a slow job.
+    /// Whether the next command must be rerun as a job of its own, for example because it is too slow for a batch.
     pub is_slow: bool,
     /// Whether any of the commands wrote.
     pub has_written: bool,
 }
 
-/// The state of a slow job across runs.
+/// The state that a long-running job keeps across reruns.
 #[derive(Default)]
 pub struct SlowJob {
-    /// The owner ID of the job's hold on its source keys, assigned at its first build.
+    /// The owner ID of the job's lock on its source keys, assigned when it first builds a large value.
     pub owner: Option<u64>,
-    /// The random seed, shared by all runs so that they compute the same plans.
+    /// The random seed, shared by all runs so that they compute the same plans for large values.
     pub seed: Option<u64>,
     pub built: Vec<BuiltValue>,
     pub unused_builds: usize,
@@ -88,9 +88,9 @@ pub struct SlowJob {
 }
 
 pub enum Dependency {
-    /// The release of this owner's hold.
+    /// The release of this owner's key lock.
     HoldRelease(u64),
-    /// The result of this search.
+    /// The result of this search for the fields without a TTL in a mostly expired hash.
     Search(Pin<Box<dyn Task<trilith_store::Result<SearchResult>>>>),
     /// A large value, which `task` builds from the keys in `sources`.
     Build {
@@ -176,7 +176,7 @@ impl<'a> JobBatch<'a> {
         self.0.iter().flat_map(|job| &job.commands)
     }
 
-    /// The batch's command, if it is slow and has no script: a large transaction, or a transaction that scans.
+    /// The batch's command, if it is slow and has no script, such as a large transaction or one that scans.
     pub fn large_command(self) -> Option<&'a Command> {
         let first = self.commands().next();
         first.filter(|command| self.first().is_slow && command.first_script().is_none())

@@ -1,11 +1,12 @@
-//! Runs the commands that need an overlay: scripts, transactions with watches or scans, potentially large writes, and
-//! multi-slot commands on a single node. Only their effects are logged.
+//! Runs the commands that need an overlay (a private write buffer over the current state): scripts, transactions with
+//! watches or scans, potentially large writes, and multi-slot commands on a single node. Only their effects, the resulting
+//! writes, are logged.
 //!
 //! They run on the range's leader, to which other nodes forward them (`remote`). All queued jobs run sequentially on one
 //! overlay (`run`) while other writes are blocked, and are committed together (`commit`).
 //!
-//! A command that proves slow is rerun by itself on a host thread (`slow`), without blocking anything. Only if concurrent
-//! writes invalidate its result does it run once more with writes blocked.
+//! A command that proves slow is rerun by itself on a separate thread (`slow`), without blocking anything. Only if
+//! concurrent writes invalidate its result does it run once more with writes blocked.
 
 mod build;
 mod commit;
@@ -39,7 +40,7 @@ use trilith_redis::command::{Command, Reply, Task};
 use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 use trilith_store::{Runtime, Storage};
 
-/// The jobs that wait for an overlay.
+/// The jobs that wait to run as the next batch.
 #[derive(Default)]
 struct Queue {
     jobs: Mutex<Vec<Arc<Job>>>,
@@ -52,7 +53,7 @@ fn boxed<'a>(task: impl Task + 'a) -> Pin<Box<dyn Task + 'a>> {
     Box::pin(task)
 }
 
-/// Runs commands on overlays, and commits their effects.
+/// Runs commands on private write buffers (overlays), and commits the resulting writes.
 pub struct Executor<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -97,7 +98,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
     }
 
-    /// Executes commands in order until the response buffer is full. With `is_slow`, the first command starts as a slow job.
+    /// Executes commands in order until the response buffer is full. With `is_slow`, the first command runs by itself, as a
+    /// long-running job.
     pub async fn execute(
         self: &Arc<Self>,
         mut commands: &[Command],
@@ -117,7 +119,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 |next: &&Command| !is_slow && (can_span || self.scope_of(next, false) == scope);
             let job = &commands[..=others.iter().take_while(has_same_scope).count()];
             let before = buffer.responses.len();
-            // A slow job may run for as long as its own limit allows.
+            // A slow job has no append deadline: only its own time limit applies.
             let deadline = self.rounds.next_deadline(&attempts, caller);
             let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
             let result = match (scope, deadline) {
@@ -202,7 +204,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             boxed(self.run_slow(job)).await;
         } else if let Some(queue) = self.queue(job.scope) {
             queue.jobs.lock().push(Arc::clone(job));
-            // Yield, so that jobs queued by other tasks can share the entry.
+            // Yield, so that jobs queued by other tasks can share one log entry.
             self.env.runtime.let_others_go().await;
             let _turn = queue.run_lock.acquire().await;
             let jobs = (!job.is_finished()).then(|| std::mem::take(&mut *queue.jobs.lock()));

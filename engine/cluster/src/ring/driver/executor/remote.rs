@@ -1,5 +1,5 @@
-//! Forwards jobs to the leader of their range, and runs jobs forwarded by other nodes. A job is one call, and logs at most
-//! one entry.
+//! Forwards jobs to the leader of their range, and runs jobs forwarded by other nodes. A job is one request, and logs at
+//! most one entry.
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         origin: Option<CallOrigin>,
         deadline: Deadline,
     ) -> Result<Bytes, Outcome> {
-        // The host is still starting.
+        // The server is still starting, and cannot import scripts yet.
         let service = (self.env.service.get()).ok_or(Outcome::Rejected(Rejection::Busy))?;
         if exported.commands.is_empty() {
             return Err(Outcome::Rejected(Rejection::Busy));

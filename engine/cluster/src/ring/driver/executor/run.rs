@@ -1,4 +1,4 @@
-//! Runs a batch of jobs on one overlay. Nothing here is logged.
+//! Runs a batch of jobs on one overlay (a private write buffer). Nothing here is logged.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -34,11 +34,11 @@ pub struct RunOutput {
     pub effects: Effects,
     /// The encoded read set, if one was recorded.
     pub read_set: Option<Vec<u8>>,
-    /// Whether the run scanned or counted keys, which exposes writes later than its pinned state.
+    /// Whether the run scanned or counted keys, which exposes writes later than its snapshot.
     pub(super) has_used_all_keys: bool,
     pub(super) builds: Option<Box<BuildState>>,
     pub(super) search: Option<Box<Search>>,
-    /// The owner of a key hold that blocked a command.
+    /// The owner of a key lock that blocked a command.
     pub(super) held_by: Option<u64>,
 }
 
@@ -53,7 +53,7 @@ impl RunOutput {
 
 impl<S: Storage, R: Runtime> Executor<S, R> {
     /// Runs a batch on the current state. With `speculative_range`, writes to that range continue, and the run records its
-    /// read set. A finished job must have no effect, because its origin may have retried it.
+    /// read set. A finished job must have no effect, because the node that forwarded it may have retried it.
     pub async fn run(
         &self,
         batch: JobBatch<'_>,
@@ -80,7 +80,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         Ok(output)
     }
 
-    /// Runs a command without scripts, which may use the whole quota and reply in pages.
+    /// Runs a command without scripts, which may use the whole memory quota and reply in pages.
     async fn run_large(
         &self,
         job: &Job,
@@ -195,7 +195,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             let first_event = calls.event_offset();
             let (mut progress, writes_before) = (Progress::default(), calls.write_count());
             for command in job.commands.iter().take_while(|_| !job.is_finished()) {
-                // Each job runs at least one command, unless the entry is full.
+                // Each job runs at least one command, unless the log entry is full.
                 let is_late =
                     || !progress.replies.is_empty() && env.runtime.monotonic() >= deadline;
                 if progress.is_slow || calls.is_full() || is_late() {

@@ -1,4 +1,4 @@
-//! Key scans for a script whose host cannot block.
+//! Key scans for a script that runs on a thread that cannot block.
 //!
 //! A scan that must wait for storage aborts the run. The driver completes the scan, and the next run replays the reply.
 //! From then on all replies are recorded, because a repeated SCAN returns a different cursor, and the script would never

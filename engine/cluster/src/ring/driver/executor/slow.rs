@@ -14,16 +14,17 @@ use crate::ring::store::Overlay;
 use trilith_redis::command::{BuildState, BuiltValue, Script, State, Task};
 use trilith_store::{Runtime, Storage, Work};
 
-/// After this many aborted builds, or `MAX_UNUSED_BUILDS` completed but unused ones, a job must fit in memory.
+/// After this many aborted attempts to build a large value incrementally, or `MAX_UNUSED_BUILDS` completed but unused
+/// ones, the job's result must fit in memory.
 const MAX_ABORTED_BUILDS: u64 = 20;
 const MAX_UNUSED_BUILDS: usize = 3;
 
-/// The increment of the linear backoff after an aborted build.
+/// The increment of the linear backoff after an aborted attempt to build a large value.
 const BACKOFF_MS: u64 = 5;
 
 impl SlowJob {
-    /// Whether the job waits for other builds' key holds. It waits only once, to avoid starvation, and never while it owns
-    /// a hold, to avoid deadlock.
+    /// Whether the job waits for other jobs' key locks. It waits only once, to avoid starvation, and never while it holds
+    /// a lock, to avoid deadlock.
     pub fn waits_for_holds(&self) -> bool {
         !self.has_waited_for_hold && self.owner.is_none()
     }
@@ -60,8 +61,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     mut sources,
                     task,
                 } => {
-                    // After an unused build, hold all of the command's keys: the plan also depends on other keys if, for
-                    // example, the transaction has renamed its source.
+                    // After a built value went unused, lock all of the command's keys: the result also depends on other
+                    // keys if, for example, the transaction has renamed its source.
                     if job.slow.lock().unused_builds > 0 {
                         sources.extend(job.commands[0].keys().cloned());
                     }
@@ -139,7 +140,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         running.acquire().await;
     }
 
-    /// Passes the job's built values and search results to a run. If builds are disabled, a value must fit in memory.
+    /// Passes the job's built values and search results to a run. If incremental building is disabled, a value must fit in
+    /// memory.
     pub(super) fn resume(&self, job: &Job, state: &mut State<'_>) {
         let slow = job.slow.lock();
         let may_build =
@@ -149,7 +151,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         state.searches = Some(job.searches.lock().for_run());
     }
 
-    /// Records the dependency on which a run stopped, if any: a build, a search, or the release of a hold.
+    /// Records the dependency on which a run stopped, if any: a large value to build, a search for hash fields without a
+    /// TTL, or the release of a key lock.
     pub(super) fn record_dependency(
         &self,
         job: &Job,

@@ -48,6 +48,6 @@ pub enum Predecessor {
     NeedsRemoval(NodeId),
     /// The predecessor is still a member, and this node will replace it if it stays unreachable.
     PendingReplacement(NodeId),
-    /// The predecessor has been removed, and its votes are being transferred.
+    /// The predecessor has been removed, but is still a voter in some ranges.
     Removed(NodeId),
 }

@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         }
     }
 
-    /// Assesses the node now, and acts on a change.
+    /// Assesses the node's health now, and publishes any change.
     pub fn check(&self) -> Diagnosis {
         if self.env.check_disk() {
             let stalled = || MuxInput::Stalled(self.env.stall.is_stalled());

@@ -1,5 +1,5 @@
-//! A new node at the address of a dead member is not ready while that member has votes (rule 19). An orchestrator would
-//! otherwise count it as a replacement, and stop the next node.
+//! A new node at the address of a dead member is not ready while that member is still a voter in any range (rule 19).
+//! An orchestrator would otherwise count it as a replacement, and stop the next node.
 
 use std::iter::successors;
 
@@ -14,7 +14,8 @@ use trilith_store::{Runtime, Storage};
 pub(super) enum PredecessorSearch {
     /// The members that this process has seen registered at its address.
     Pending(Vec<NodeId>),
-    /// No predecessor has votes. This state is final: a later node at the same address must not make this one unready.
+    /// No predecessor is still a voter. This state is final: a later node at the same address must not make this one
+    /// unready.
     Complete,
 }
 

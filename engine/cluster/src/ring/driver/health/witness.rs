@@ -1,5 +1,5 @@
-//! Decides whether to admit the processes that connect to this node, and acts on other members' verdicts on this process
-//! (rule 18).
+//! Decides whether to admit the processes that connect to this node, and acts on other members' decisions about this
+//! process. This detects data directories that were copied or rolled back (rule 18).
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
@@ -19,18 +19,19 @@ use trilith_store::{Error, ErrorKind, Runtime, Storage};
 const WARM_UP_MS: u64 = 2_000;
 /// If the old process is still reachable this long after a new one has claimed its node ID, the new one is not a restart.
 const MAX_OVERLAP_MS: u64 = 3_000;
-/// A process on a copied data directory is detected within this time, so an older process that a member still reaches is
-/// the original.
+/// A process on a copied data directory is detected within this time, so a process that has run longer and that a member
+/// still reaches is the original.
 const COPY_DETECTION_MS: u64 = 10_000;
 
-/// Tracks the last seen process of every other member, and the members' verdicts on this process.
+/// Tracks the last seen process of every other member, and whether the members admit this process.
 pub struct Witness<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     started_ms: u64,
     last_seen_runs: Mutex<SortedMap<NodeId, LastSeenRun>>,
-    /// The first connection time of each process that overlaps with its member's admitted process, by token.
+    /// When each duplicate process first connected, by its random start token. A duplicate claims the node ID of a process
+    /// that is still reachable.
     duplicates: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
     /// Whether the replicas are durably flagged as possibly having lost entries, after a rollback.
@@ -68,7 +69,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     /// Records the WAL position in a report. Returns false for a delayed report from a superseded process.
     pub fn record_position(&self, from: NodeId, report: &HealthReport) -> bool {
         let HealthReport { run, position, .. } = *report;
-        // The sender's host does not track lineage.
+        // The sender does not persist the history of starts on its data directory.
         if run.number == 0 {
             return true;
         }
@@ -152,7 +153,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         } else if address != map_address && !is_warmed_up {
             Verdict::Undecided
         } else if claim.lineage.continues(seen) || is_reached(run) && address != map_address {
-            // Another witness may have observed the repair of a rollback that this witness missed.
+            // Another member may have admitted the process after a rollback was repaired, which this node missed.
             Verdict::Admitted
         } else if address != map_address {
             Verdict::Copy(map_address.to_owned())
@@ -187,7 +188,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             configuration.is_voter(self.env.id)
                 && configuration.is_unanimous(|voter| voter.node == self.env.id)
         };
-        // Check only before the replicas are flagged: one may legitimately become the sole voter afterwards.
+        // Check only before the rollback is recorded: a replica may legitimately become the sole voter afterwards.
         !self.is_rolled_back()
             && (self.cluster.map()).is_none_or(|map| map.quorum.replica_count() > 1)
             && !self.shards.select(&is_only_voter).is_empty()
@@ -209,7 +210,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
              acknowledged; its replicas do not count towards quorums until they have caught up"
         );
         (self.shards).step_each(|shard, now| shard.step(now, MuxInput::RolledBack));
-        // A witness discards its record of the rollback when it admits this process, so the flags must be durable by then.
+        // A peer discards its record of the rollback when it admits this process, so the flags that mark the replicas as
+        // possibly missing entries must be durable by then.
         let (store, is_flagged) = (self.env.store.clone(), Arc::clone(&self.is_flagged));
         self.env.spawn(async move {
             is_flagged.store(store.ranges().sync_log().await.is_ok(), SeqCst);

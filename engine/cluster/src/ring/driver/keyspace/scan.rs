@@ -58,8 +58,8 @@ fn matches_filters(scan: &ScanArgs, key: &[u8], value_type: Type) -> bool {
         && glob.is_none_or(|glob| pattern::matches(glob, key))
 }
 
-/// Maps the issuer numbers used in cursors to members. A number is derived from the node ID, so it is stable across
-/// membership changes. On a collision, the later node takes the next free number.
+/// Maps issuer numbers, by which a cursor identifies the node that created it, to members. A number is derived from the
+/// node ID, so it is stable across membership changes. On a collision, the later node takes the next free number.
 fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
     let mut issuers = SortedMap::new();
     for node in members {

@@ -1,8 +1,8 @@
 //! Key scans for transactions and scripts.
 //!
-//! KEYS, SCANRANGE and RANDOMKEY may skip over any number of dead keys, which must not happen while other writes are
-//! blocked. Each scan therefore first runs concurrently with writes. When it is repeated, its reply can contain only the
-//! keys that it found and the keys [written since](WrittenKeys).
+//! KEYS, SCANRANGE and RANDOMKEY may skip over any number of deleted or expired keys, which must not happen while other
+//! writes are blocked. Each scan therefore first runs concurrently with writes. When it is repeated, its reply can contain
+//! only the keys that it found and the keys [written since](WrittenKeys).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -117,7 +117,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(())
     }
 
-    /// Scans the local state without a read barrier. Committing the overlay later confirms that the state was current.
+    /// Scans the local state without a read barrier. The commit of the script or transaction later confirms that the state
+    /// was current.
     pub async fn scan_for_overlay(&self, command: &Command, cache: &Mutex<ScanCache>) -> Reply {
         let Command::SwapDatabases(pair) = command else {
             return self.scan_with_cache(command, cache).await;

@@ -1,11 +1,11 @@
-//! The starting point and the effects of a run on an overlay.
+//! The log position at which a script or transaction reads, and the writes that it produces.
 
 use bytes::Bytes;
 
 use crate::ring::ids::{LogId, RangeId, Term};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// The point in the logs of some ranges at which a run reads.
+/// The point in the logs of some ranges at which a script or transaction reads.
 #[derive(Default)]
 pub struct ReadPoint {
     /// The time on the ranges' clocks.
@@ -34,7 +34,7 @@ impl ReadPoint {
     }
 }
 
-/// The results of a run that must be logged.
+/// The results of a script or transaction that must be logged.
 #[derive(Default)]
 pub struct Effects {
     /// The encoded writes of the run, by range.

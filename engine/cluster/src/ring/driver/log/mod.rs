@@ -2,7 +2,7 @@
 //!
 //! A [`RangeLog`] has three operations. `propose` appends commands, which run when they are applied. `read_barrier` waits
 //! until the local state is recent enough to be read. `exclusive` blocks other writes, so that the caller can compute
-//! effects from the state and commit them.
+//! writes (effects) from the state and commit them.
 
 mod clocks;
 mod effects;
@@ -30,7 +30,7 @@ use trilith_store::{Runtime, Storage};
 
 /// The log of one or more ranges.
 pub enum RangeLog<'a, S: Storage, R: Runtime> {
-    /// This node has the only replicas, and appends directly to the WAL, bypassing their state machines.
+    /// This node has the only replicas, and appends directly to the WAL, bypassing Raft.
     Solo(&'a SoloLog<S, R>),
     /// The ranges' leaders replicate each entry to a quorum.
     Replicated(&'a ReplicatedLog<S, R>),
@@ -57,7 +57,7 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
         }
     }
 
-    /// Prepares a run on the state of `ranges`, concurrently with other writes. A replicated log supports only one range.
+    /// Returns a point at which to read `ranges`, without blocking other writes. A replicated log supports only one range.
     pub async fn read_point(
         &self,
         ranges: &[RangeId],
@@ -164,7 +164,8 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         let ReplicatedLog { env, cluster, .. } = &self.replicated;
         let bytes = ops.iter().map(|op| op.payload.len()).sum();
         let _announcement = cluster.announce_write(bytes).await;
-        // A single node's writes go through the gate and the space reserve checks even while their ranges are not owned.
+        // On a single node, writes pass write admission and the free-space checks even while their ranges are not on the
+        // single-replica fast path.
         let is_solo = env.keeps_reserve()
             || cluster.is_single_node()
             || ops.iter().any(|op| self.solo.owns(op.range));
@@ -184,22 +185,23 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         self.clocks.time_of(range)
     }
 
-    /// Logs internal removals in one range. Returns whether all of them were applied.
+    /// Logs removals of expired keys, evicted keys or garbage in one range. Returns whether all of them were applied.
     pub async fn log_cleanup(&self, range: RangeId, payloads: Vec<Bytes>) -> bool {
         let op = |payload| Op::write(range, payload);
         let ops = payloads.into_iter().map(op).collect();
         self.log_cleanup_ops(ops).await
     }
 
-    /// Logs internal removals in any number of ranges. Returns whether all of them were applied.
+    /// Like `log_cleanup`, for any number of ranges. Returns whether all of them were applied.
     pub async fn log_cleanup_ops(&self, mut ops: Vec<Op<'_>>) -> bool {
         ops.iter_mut().for_each(|op| op.is_cleanup = true);
         self.propose(&mut ops, Consistency::default()).await;
         (ops.iter()).all(|op| matches!(op.outcome, Some(Outcome::Done { .. })))
     }
 
-    /// Advances the log time of `ranges` to a time at which a key was seen as expired, so that a restart with an earlier
-    /// clock cannot resurrect the key. The caller must not be blocking writes. Returns whether all logs reached that time.
+    /// Advances the timestamp of the logs of `ranges` to a time at which a key was seen as expired, so that a restart with
+    /// an earlier clock cannot resurrect the key. The caller must not be blocking writes. Returns whether all logs reached
+    /// that time.
     pub async fn log_expiry(&self, ranges: &[RangeId], time_ms: u64) -> bool {
         let status = |range| self.replicated.env.store.ranges().status(range);
         let is_logged = |range| status(range).is_ok_and(|state| state.applied.time_ms >= time_ms);

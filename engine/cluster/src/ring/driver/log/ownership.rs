@@ -1,5 +1,6 @@
-//! The ranges under exclusive ownership. A replica that is its range's only member grants that ownership
-//! (`Replica::grant`), and reclaims it when it has input to process.
+//! The ranges on the single-replica fast path. The driver *owns* them: it appends and applies their entries itself,
+//! bypassing Raft. A replica that is its range's only member grants that ownership (`Replica::grant`), and reclaims it
+//! when it has input to process.
 
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -12,7 +13,7 @@ use crate::ring::replica::Ownership;
 use crate::ring::store::Ticket;
 use trilith_redis::slot::RANGE_COUNT;
 
-/// The owned ranges, indexed by range ID.
+/// The ranges on the single-replica fast path, indexed by range ID.
 pub struct OwnedRanges {
     table: Mutex<Vec<Option<OwnedRange>>>,
     atomics: Vec<RangeAtomics>,
@@ -20,24 +21,24 @@ pub struct OwnedRanges {
 
 pub struct OwnedRange {
     pub ownership: Ownership,
-    /// The ticket of the last append.
+    /// The handle for awaiting the range's last WAL append.
     pub ticket: Option<Ticket>,
 }
 
 /// The state of a range that can be read without a lock.
 #[derive(Default)]
 pub struct RangeAtomics {
-    /// Incremented when ownership is granted and when it is reclaimed, so odd while the range is owned.
+    /// Incremented when the range enters or leaves the fast path, so odd while it is on that path.
     epoch: AtomicU64,
     /// The last value read from the range's clock.
     pub time_ms: AtomicU64,
-    /// Whether the range was reclaimed so that its clock can step back.
+    /// Whether the range has left the fast path so that its replica can step its clock back.
     pub is_stepping_back: AtomicBool,
     pub writes: AtomicU64,
     pub reads: AtomicU64,
 }
 
-/// The lock guard of the owned ranges. The lock orders appends.
+/// The lock guard of the table of fast-path ranges. The lock orders appends.
 pub struct OwnedRangesGuard<'a> {
     pub table: MutexGuard<'a, Vec<Option<OwnedRange>>>,
     pub atomics: &'a [RangeAtomics],
@@ -73,7 +74,7 @@ impl OwnedRanges {
 }
 
 impl RangeAtomics {
-    /// The ownership epoch, which changes on every grant or reclaim; `None` while the range is not owned.
+    /// The epoch, which changes whenever the range enters or leaves the fast path; `None` while it is not on that path.
     #[inline]
     pub fn epoch(&self) -> Option<u64> {
         Some(self.epoch.load(Acquire)).filter(|epoch| !epoch.is_multiple_of(2))
@@ -104,21 +105,21 @@ impl OwnedRangesGuard<'_> {
         Some(owned)
     }
 
-    /// Whether a range is owned and its clock must step back, which only its replica can do.
+    /// Whether a range is on the fast path and its clock must step back, which only its Raft replica can do.
     #[inline]
     pub fn is_clock_ahead(&mut self, range: RangeId) -> bool {
         let now = self.now;
         (self.get(range)).is_some_and(|owned| owned.ownership.is_ahead(now))
     }
 
-    /// Returns the range if it is owned and its clock does not have to step back.
+    /// Returns the range if it is on the fast path and its clock does not have to step back.
     #[inline]
     pub fn writable(&mut self, range: RangeId) -> Option<&mut OwnedRange> {
         let now = self.now;
         (self.get(range)).filter(|owned| !owned.ownership.is_ahead(now))
     }
 
-    /// Moves the clock of an owned range forward to `time_ms`, and returns its time.
+    /// Moves the clock of a fast-path range forward to `time_ms`, and returns its time.
     #[inline]
     pub fn advance_clock(&mut self, range: RangeId, time_ms: u64) -> Option<u64> {
         let now = self.now;

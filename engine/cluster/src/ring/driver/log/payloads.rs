@@ -15,7 +15,7 @@ pub fn packable_bytes(command: &Command) -> Option<usize> {
     Some(command.argument_bytes() + OVERHEAD_BYTES).filter(|&bytes| bytes < MAX_SHARED_BYTES)
 }
 
-/// Encodes the writes of a pipeline, and packs them if they are all for one range.
+/// Encodes the writes of a pipeline, and packs them into shared allocations if they are all for one range.
 pub struct PayloadEncoder {
     packer: Option<Packer>,
     scratch: Vec<u8>,

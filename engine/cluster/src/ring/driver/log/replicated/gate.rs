@@ -1,4 +1,4 @@
-//! Commits effects on the leader of a replicated range, while its replica's write gate is closed (rule 14).
+//! Commits a script's or transaction's writes on a range's leader, while it admits no other writes (rule 14).
 
 use super::{ReplicatedLog, piggyback};
 use crate::ring::driver::Consistency;
@@ -10,7 +10,8 @@ use crate::ring::replica::Replica;
 use trilith_redis::command::{no_effects_payload, with_receipts};
 use trilith_store::{Runtime, Storage};
 
-/// Keeps a replica's write gate closed. Dropping the guard opens the gate, so that a cancelled task blocks no writes.
+/// Keeps a replica's write admission blocked. Dropping the guard unblocks it, so that a cancelled task blocks no
+/// writes.
 pub struct WriteGateGuard<'a, S: Storage, R: Runtime> {
     log: &'a ReplicatedLog<S, R>,
     range: RangeId,
@@ -23,7 +24,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         &self,
         range: RangeId,
     ) -> Result<(WriteGateGuard<'_, S, R>, ReadPoint), JobError> {
-        // An owned range returns to its replica only once the store has applied its entries.
+        // A range leaves the single-replica fast path only once the store has applied its entries.
         if self.env.is_read_only() && self.shards.lock(range).mux.is_granted(range) {
             return Err(JobError::Outcome(Outcome::Rejected(Rejection::ReadOnly)));
         }
@@ -80,7 +81,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
 }
 
 impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
-    /// Logs the effects or, if there are none, confirms that the run has read the newest state.
+    /// Logs the writes in `effects` or, if there are none, confirms that the commands have read the newest state.
     pub async fn commit(
         mut self,
         effects: &mut Effects,
@@ -88,7 +89,7 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
         deadline_ms: u64,
     ) -> Result<(), JobError> {
         let (log, range, term) = (self.log, self.range, self.term);
-        // A key expired by the clock must also be expired in log time, or the next leader could resurrect it (rule 11).
+        // If a key was seen as expired, log the current time, or the next leader could resurrect it (rule 11).
         let advances_clock = !effects.expired_in.is_empty() && !log.env.is_read_only();
         let payload = effects.payloads.remove(&range);
         let Some(mut payload) = payload.or_else(|| advances_clock.then(no_effects_payload)) else {
@@ -121,7 +122,7 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
             min_replicas: consistency.w,
             deadline_ms,
         };
-        // The commit input opens the write gate, and reaches the replica before the next await point.
+        // The commit input unblocks write admission, and reaches the replica before the next await point.
         self.is_closed = false;
         match log.shards.request(range, Outcome::Unknown, commit).await {
             Outcome::Done { .. } => Ok(()),

@@ -25,12 +25,13 @@ pub struct ReplicatedLog<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
-    /// Whether reads of a range can be piggybacked on the preceding writes.
+    /// Whether reads of a range can run when the preceding writes are applied, without a read index.
     pub fn can_piggyback(&self, range: RangeId, consistency: Consistency) -> bool {
         piggyback::can_piggyback(&self.shards.lock(range), range, consistency)
     }
 
-    /// Makes one attempt to send a call to the driver of a range's remote leader, and returns the outcome.
+    /// Makes one attempt to send a request, such as a script or WATCH, to the driver of a range's remote leader, and
+    /// returns the outcome.
     pub async fn call(
         &self,
         range: RangeId,
@@ -48,7 +49,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             };
             MuxInput::Call(forwarded, deadline_ms)
         };
-        // The multiplexer times the call out, unless the leader reports that it is in progress.
+        // No timeout here: the replica multiplexer times the request out, unless the leader reports that it is in progress.
         let (group, timeout) = (RequestGroup::default(), (u64::MAX, Outcome::Unknown));
         self.shards.add_request(&group, range, timeout, call);
         group.wait_one().await

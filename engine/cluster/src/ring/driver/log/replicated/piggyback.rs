@@ -1,5 +1,5 @@
 //! [Piggybacks](PiggybackedRead) a pipeline's reads on its writes to a replicated range, so that a pipeline that alternates
-//! between reads and writes takes one round.
+//! between reads and writes takes one replication round trip.
 //!
 //! A piggybacked read takes effect right after the preceding write, as if it were logged. That write's commit proves that
 //! the leader was still leader after the read arrived, so the read needs no separate leadership confirmation.
@@ -17,7 +17,7 @@ use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
-/// The piggybacked reads of a round, each with the index of its operation.
+/// The reads that run when the preceding writes are applied, each with the index of its operation.
 pub(super) type PiggybackedReads<S, R> = Vec<(usize, Arc<PiggybackedRead<S, R>>)>;
 
 /// Whether a range has several replicas, and a commit confirms leadership as strongly as `consistency` requires.
@@ -32,7 +32,7 @@ pub(super) fn commit_confirms(configuration: &Configuration, consistency: Consis
 }
 
 /// Whether reads can be piggybacked on this node. A follower must receive commits promptly, and be able to recognise its
-/// forwarded writes in the log by their receipt.
+/// forwarded writes in the log by their receipt (origin node and request number).
 pub(super) fn can_piggyback<S: Storage, R: Runtime>(
     shard: &Shard<S, R>,
     range: RangeId,

@@ -1,4 +1,5 @@
-//! Submits the operations of a round. The operations on one range form one request: a batch of writes, or one read index.
+//! Submits one attempt (a round) at a set of operations. The operations on one range form one request: a batch of writes,
+//! or one read index.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// The maximum number of value-returning writes in a forwarded batch, whose replies all travel in one message.
 const MAX_FORWARDED_VALUES: usize = 8;
 
-/// The in-flight requests for the operations of a round.
+/// The in-flight requests for one attempt at a set of operations.
 pub struct PendingRound<S: Storage, R: Runtime> {
     consistency: Consistency,
     group: RequestGroup,
@@ -62,7 +63,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         for reads in remote_reads {
             self.forward_reads(ops, reads, &mut round);
         }
-        // Otherwise another task is about to execute the buffered effects.
+        // Otherwise another task is about to execute the replicas' buffered appends and messages.
         if must_execute_effects {
             self.shards.execute_buffered().await;
         }

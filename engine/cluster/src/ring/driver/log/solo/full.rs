@@ -56,8 +56,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             && !self.env.is_overdue(start_ms + RETRY_TIMEOUT_MS)
     }
 
-    /// Waits until a single node owns the ranges that `ops` write, for example after a start. An entry appended by a
-    /// replica cannot be discarded, so one that does not fit would block the log.
+    /// On a single node, waits until the ranges that `ops` write are on the fast path, for example after a start. An entry
+    /// appended through Raft cannot be discarded, so one that does not fit would block the log.
     pub async fn await_ownership(&self, ops: &[Op<'_>], start_ms: u64) {
         self.await_clocks(ops).await;
         let (env, cluster) = (&self.env, &self.replicated.cluster);

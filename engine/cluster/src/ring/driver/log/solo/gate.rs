@@ -1,4 +1,4 @@
-//! The single node's write gate, which blocks writes while effects are computed from the state.
+//! Write admission on a single node: blocks other writes while a script or transaction computes its own from the state.
 
 use async_lock::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -13,7 +13,7 @@ pub struct Gate {
     queue: FifoLock,
 }
 
-/// Keeps the gate closed until it is dropped.
+/// Blocks write admission until it is dropped.
 pub type ClosedGate<'a> = (RwLockWriteGuard<'a, ()>, FifoGuard<'a>);
 
 impl Gate {
@@ -23,7 +23,7 @@ impl Gate {
         (self.lock.write().await, turn)
     }
 
-    /// Waits until the gate is open, and keeps it open until the guard is dropped.
+    /// Waits until writes are admitted. They cannot be blocked again until the guard is dropped.
     pub async fn enter(&self) -> RwLockReadGuard<'_, ()> {
         if let Some(guard) = self.lock.try_read() {
             return guard;

@@ -1,4 +1,5 @@
-//! Runs a client's [`Pipeline`] of writes and reads in one append, where all of its ranges are owned.
+//! Runs a client's [`Pipeline`] of writes and reads in one append, if all of its ranges are on the single-replica fast
+//! path.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,8 +38,8 @@ pub struct PipelinePlan {
     has_reads: bool,
 }
 
-/// The results of a pipeline's commands, the pinned states that they refer to, and the time of its reads. If the outcome of
-/// the writes is unknown, there are no results, and at most one state, which precedes all of the writes.
+/// The results of a pipeline's commands, the snapshots that they refer to, and the time of its reads. If the outcome of the
+/// writes is unknown, there are no results, and at most one snapshot, which precedes all of the writes.
 type PipelineOutput<S, R> = (Vec<PipelineResult>, Vec<Pin<S, R>>, u64);
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
@@ -106,7 +107,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let (ticket, submission, time_ms) =
             self.append_pipeline(plan, commands, run, consistency)?;
         let outcome = self.finish(ticket, &submission).await;
-        // If no entry has run by the time that the results are taken, this pinned state precedes all entries.
+        // If no entry has run by the time that the results are taken, this snapshot precedes all entries.
         let before = (outcome == AppendOutcome::Interrupted).then(|| store.ranges().pin());
         let submitted = submission.take();
         let pipeline = submitted.requests;
@@ -146,7 +147,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             can_stream: consistency.accepts_streaming,
         };
         let submission = Submission::new(Pipeline::new(std::mem::take(commands), run, options));
-        // A range that is only read must not be reclaimed before the pipeline has run either.
+        // A range that is only read must not leave the fast path before the pipeline has run either.
         let ranges = plan.commands.iter().map(|&(range, _)| range);
         let writes = plan.commands.iter().filter_map(|(range, payload)| {
             let payload = match payload {
@@ -165,7 +166,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 }
 
 /// Advances the clocks of the ranges that the plan reads to a common time, and returns that time, or `None` unless all
-/// ranges of the plan are writable.
+/// ranges of the plan accept fast-path writes.
 #[inline]
 fn advance_read_clocks(owned: &mut OwnedRangesGuard<'_>, plan: &PipelinePlan) -> Option<u64> {
     let ranges =
