@@ -80,7 +80,7 @@ impl<S: Storage> AofDir<S> {
     /// file's entry.
     ///
     /// # Errors
-    /// `Missing` if the manifest's newest chain has a gap in its incremental files.
+    /// `Missing` if there is a gap in the incremental files after the manifest's newest base file.
     pub async fn scan(
         &self,
         depth: ScanDepth,
@@ -158,7 +158,8 @@ impl<S: Storage> AofDir<S> {
             .await
     }
 
-    /// Loads a chain of scanned files. A chain without a base file continues from the sink's current state.
+    /// Loads a scanned chain: a base file and the incremental files after it. A chain without a base file continues from
+    /// the sink's current state.
     ///
     /// # Errors
     /// As [`AofDir::load`].

@@ -24,8 +24,8 @@ pub struct RangeCoverage {
 }
 
 impl Inventory {
-    /// Returns the newest loadable chain that starts at or before `seconds`, even if it has gaps. `None` selects the latest
-    /// state.
+    /// Returns the newest loadable chain (base and incremental files) that starts at or before `seconds`, even if it has
+    /// gaps. `None` selects the latest state.
     pub fn chain_at(&self, seconds: Option<u64>) -> Option<&Chain> {
         let starts_in_time = |chain: &&Chain| {
             let start = self.covered_by(chain).map(|covered| covered.from);

@@ -111,7 +111,7 @@ pub struct ScannedFile {
 #[derive(Clone, Debug, Default)]
 pub struct Inventory {
     pub files: Vec<ScannedFile>,
-    /// The chains of files that can be loaded, the newest first.
+    /// Each base file with the incremental files that follow it, the newest first.
     pub(super) chains: Vec<Chain>,
     /// The requested restore point in Unix seconds.
     pub(super) until: Option<u64>,

@@ -31,7 +31,7 @@ pub struct NewNode<S: Storage, R: Runtime> {
 struct BulkLoad<S: Storage, R: Runtime> {
     encoder: BulkEncoder,
     records: Sorter<S, R>,
-    /// The size up to which a collection is built in memory. Its remaining pieces become commands that run after the bulk
+    /// The size up to which a collection is built in memory. Its remaining elements become commands that run after the bulk
     /// load.
     max_collection_bytes: u64,
     is_overflowing: bool,
@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime> BulkSink for BulkLoad<S, R> {
         if std::mem::take(&mut self.is_overflowing) {
             self.overflowed
                 .insert((database, name.clone()), self.collection_number);
-            // Defer the deadline, so that the collection cannot expire before its last piece is added.
+            // Defer the deadline, so that the collection cannot expire before its last elements are added.
             if let at_ms @ 1.. = std::mem::take(&mut deadline_ms) {
                 let args = vec!["PEXPIREAT".into(), name.clone(), at_ms.to_string().into()];
                 self.defer(database, args)?;

@@ -47,7 +47,7 @@ pub trait BulkSink: MaybeSend {
     /// Adds the next part of a long string.
     fn add_string_part(&mut self, key: (u8, &Bytes), part: Bytes) -> Result<()>;
 
-    /// Adds the next piece of a collection.
+    /// Adds the next batch of a collection's elements.
     fn add_piece(&mut self, key: (u8, &Bytes), piece: Piece) -> Result<()>;
 
     /// Completes the current long string or collection.

@@ -21,7 +21,7 @@ use trilith_store::ranges::LoggedEntries;
 pub(super) use outcome::BatchReplies;
 pub use outcome::{InvalidRequest, Outcome, Rejection};
 
-/// The host's clocks at the time of a step.
+/// The host's clocks when an input is processed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic time in milliseconds; not comparable across nodes.
@@ -30,7 +30,7 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// The log position and time at which a range's clock is frozen until it steps back (rule 11).
+/// The log position and time at which a range's expiry clock is frozen until it is set back (rule 11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockPause {
     /// The last entry of the log, which has been applied.
@@ -68,7 +68,7 @@ pub enum ReadLevel {
     Weak,
 }
 
-/// A change of members, quorums or semantics.
+/// A change of members, quorums or the version of the command semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigChange {
     /// Adds and removes learners (non-voting replicas).
@@ -119,13 +119,14 @@ pub enum Input {
         /// The monotonic time from which the writes are rejected (rule 17).
         deadline_ms: u64,
     },
-    /// Closes the write gate until `CommitExclusive` or `OpenGate`. Replies with the last applied entry once the log is
-    /// applied.
+    /// Pauses write admission until `CommitExclusive` or `OpenGate`, so that a script can run on the latest state. Replies
+    /// with the last applied entry once the whole log is applied.
     CloseGate {
         /// The request to reply to.
         request: RequestId,
     },
-    /// Appends effects that were computed behind the write gate, provided that it is still closed, and opens the gate.
+    /// Appends the writes that were computed while write admission was paused, provided that it still is, and resumes
+    /// admission.
     CommitExclusive {
         /// The request to reply to.
         request: RequestId,
@@ -136,7 +137,7 @@ pub enum Input {
         /// The monotonic time from which the write is rejected.
         deadline_ms: u64,
     },
-    /// Opens the write gate without a write.
+    /// Resumes write admission without appending anything.
     OpenGate,
     /// A client's read.
     Read {
@@ -145,13 +146,13 @@ pub enum Input {
         /// The required consistency.
         level: ReadLevel,
     },
-    /// Advances the log's time, because a read found a key that may have expired by the clock but not by the log's time.
-    /// Only the leader accepts this input. The read is repeated at the index in the reply.
+    /// Advances the log's latest timestamp, because a read found a key that may have expired since that timestamp. Only the
+    /// leader accepts this input. The read is repeated at the index in the reply.
     AdvanceClock {
         /// The request to reply to.
         request: RequestId,
     },
-    /// All keys that had expired when the clock was frozen have been removed, so the clock may step back.
+    /// All keys that had expired when the expiry clock was frozen have been removed, so setting it back revives none.
     StepClockBack(ClockPause),
     /// Entries have been applied.
     Applied {
@@ -165,7 +166,7 @@ pub enum Input {
         /// The last entry whose effects are in SSTables.
         upto: Index,
     },
-    /// Changes the members, quorums or semantics.
+    /// Changes the members, quorums or the version of the command semantics.
     ChangeConfig {
         /// The request to reply to.
         request: RequestId,
@@ -189,7 +190,7 @@ pub enum Input {
     DigestComputed {
         /// The last applied entry that the digest covers.
         at: Index,
-        /// The digest of the span's records.
+        /// The digest of the records in the requested key span.
         digest: u64,
         /// The first key of the next span; empty after the last span.
         next: Bytes,
@@ -248,8 +249,8 @@ pub struct LogRequest {
     pub upto: Index,
     /// The approximate size limit of the read.
     pub max_bytes: usize,
-    /// Whether the entries follow a snapshot, and must be read however long the WAL scan. If not, the store may decline
-    /// because a snapshot is cheaper.
+    /// Whether the entries follow a snapshot, and so must be read whatever the cost of the WAL scan. If not, the store may
+    /// decline because a snapshot is cheaper.
     pub is_required: bool,
 }
 
@@ -345,12 +346,12 @@ pub enum Effect {
     },
     /// Writes these entries to the lost-writes file and syncs it, before any later effect.
     SaveLostWrites {
-        /// The entries that the range's log will not contain.
+        /// The entries that are missing from the leader's log.
         entries: Vec<Arc<Entry>>,
         /// The last entry that this replica's log shares with the leader's.
         last_common: LogId,
     },
-    /// Destroys this replica, and records its incarnation permanently.
+    /// Destroys this replica, and records its incarnation so that it is never recreated.
     Destroy,
     /// Emits a trace event for observers.
     Trace(Event),

@@ -70,10 +70,10 @@ impl Condition {
     }
 }
 
-/// The status that a node sends to every member several times a second. Requires semantics 5.
+/// The status that a node sends to every member several times a second. Requires semantics version 5.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthReport {
-    /// The sender's process.
+    /// Identifies the sender's current process.
     pub run: RunId,
     /// The sender's monotonic clock, which other nodes use for the deadlines of the requests that they forward to it.
     pub monotonic_ms: u64,
@@ -81,9 +81,10 @@ pub struct HealthReport {
     pub condition: Condition,
     /// The end of the sender's WAL.
     pub position: WalPosition,
-    /// The members that the sender receives messages from, each with its process token, or 0 if that is unknown.
+    /// The members that the sender receives messages from, each with the random token that identifies its process, or 0 if
+    /// that is unknown.
     pub reaches: Vec<(NodeId, u64)>,
-    /// Voters of the sender's led ranges that are unreachable or no longer members.
+    /// The voters that are unreachable or no longer members, in the ranges that the sender leads.
     pub absent_voters: Vec<NodeId>,
 }
 

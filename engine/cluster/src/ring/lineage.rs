@@ -1,7 +1,7 @@
 //! Detects data directories that were copied or rolled back (rule 18).
 //!
 //! Each start of a node generates a random token and appends it to the directory's [`Lineage`]. A counter would not
-//! suffice, because a copy would have the same value. The other members are witnesses: each keeps a [`LastSeenRun`] for the
+//! suffice, because a copy would have the same value. Every other member (a *witness*) keeps a [`LastSeenRun`] for the
 //! node, and checks every new process against it before accepting any of its packets.
 //!
 //! Hosts persist both next to the store, and exchange [`Claim`]s and [`Verdict`]s when they connect. All of these types are
@@ -9,7 +9,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The length limit of a lineage. A member that has missed more of a node's starts cannot verify the node, and admits it.
+/// The maximum number of starts in a lineage. A member that has missed more of a node's starts cannot verify the node, and
+/// admits it.
 const MAX_RUNS: usize = 32;
 
 /// Identifies one process of a node.
@@ -37,7 +38,8 @@ pub struct Run {
     pub id: RunId,
     /// The end of the WAL at startup, so that later writes cannot mask a rollback.
     pub wal_end: u64,
-    /// Whether the node detected that unsynced writes may be lost, and flagged its replicas (rule 9).
+    /// Whether the node detected that unsynced writes may be lost, and marked its replicas as possibly missing entries
+    /// (rule 9).
     pub lost_unsynced: bool,
 }
 
@@ -45,7 +47,7 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Vec<Run>);
 
-/// A member's record of the last process that it has seen of another member.
+/// A member's record of a peer's most recent process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastSeenRun {
     /// The member's process.
@@ -54,23 +56,23 @@ pub struct LastSeenRun {
     pub position: WalPosition,
 }
 
-/// The lineage that a node presents to a peer when they connect.
+/// The history of starts that a node presents to a peer when they connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
-    /// Whether this process has durably flagged its replicas as missing entries, in response to [`Verdict::RolledBack`].
+    /// Whether this process has durably marked its replicas as missing entries, in response to [`Verdict::RolledBack`].
     pub is_flagged: bool,
 }
 
-/// A witness's response to a [`Claim`]. Only `Admitted` lets the connection continue.
+/// A peer's response to a [`Claim`]. Only `Admitted` lets the connection continue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     /// The process may take part in the cluster.
     Admitted,
-    /// The witness cannot decide yet, for example because the previous process may still be running.
+    /// The peer cannot decide yet, for example because the previous process may still be running.
     Undecided,
-    /// The process has the member's address, but lacks some of its writes. It is admitted once it has flagged its replicas
+    /// The process has the member's address, but lacks some of its writes. It is admitted once it has marked its replicas
     /// as missing entries.
     RolledBack,
     /// The directory is a copy that lacks some of the member's writes. The member itself is at this other address.
@@ -93,7 +95,7 @@ impl Lineage {
         });
     }
 
-    /// Creates the lineage of a process whose host persists none. Its run number is 0, and witnesses do not record it.
+    /// Creates the lineage of a process whose host does not persist one. Its run number is 0, and peers do not record it.
     pub fn unrecorded(token: u64) -> Self {
         Self(vec![Run {
             id: RunId { number: 0, token },
@@ -102,12 +104,12 @@ impl Lineage {
         }])
     }
 
-    /// Returns the id of the latest run.
+    /// Returns the id of the most recently started process.
     pub fn current(&self) -> RunId {
         self.0.last().map(|run| run.id).unwrap_or_default()
     }
 
-    /// Whether the directory contains all writes that a witness has seen from the node, as far as the lineage shows.
+    /// Whether the directory contains all writes that a peer has seen from the node, judging by its recorded starts.
     pub fn continues(&self, last_seen: &LastSeenRun) -> bool {
         let Some(index) = self.0.iter().position(|run| run.id == last_seen.run) else {
             return (self.0.first()).is_some_and(|oldest| last_seen.run.number < oldest.id.number);

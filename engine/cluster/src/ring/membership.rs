@@ -17,9 +17,9 @@ use trilith_store::{Error, Result};
 pub struct Member {
     /// The node that holds the replica.
     pub node: NodeId,
-    /// The configuration entry that added the member; the default value for initial members. An index alone would not
-    /// suffice: the entry may be overwritten and the node added again at a lower index, and the replica created by the
-    /// first entry would then mistake the new member for an older one.
+    /// The configuration entry that added the member; the default value for initial members. The term is needed too: if the
+    /// entry is overwritten and the node is added again at a lower index, the replica that the first entry created would
+    /// mistake the new member for an older one.
     pub incarnation: LogId,
 }
 

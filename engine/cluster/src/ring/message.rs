@@ -19,7 +19,7 @@ pub struct Message {
     pub range: RangeId,
     /// The sender.
     pub from: Member,
-    /// The recipient. Any other incarnation ignores the message.
+    /// The recipient. An earlier or later replica of the range on the same node ignores the message.
     pub to: Member,
     /// The sender's term; in a pre-vote, the term that it would campaign in.
     pub term: Term,
@@ -102,7 +102,8 @@ pub enum Body {
     },
     /// The recipient is no longer a member: a committed configuration excludes it.
     Removed {
-        /// The index of that configuration, with the term of the last entry that no failover can undo.
+        /// The index of that configuration's entry, paired with the term of the last entry that is certain to survive a
+        /// failover.
         at: LogId,
     },
     /// The addressed replica has been destroyed permanently.
@@ -124,14 +125,14 @@ pub enum Body {
         /// The index at which the divergence was detected.
         at: Index,
     },
-    /// The range's clock, from the leader. Requires semantics 4.
+    /// The time of the range's expiry clock, from the leader. Requires semantics version 4.
     Clock {
         /// Milliseconds since the Unix epoch.
         time_ms: u64,
         /// The index of the leader's last entry at that time.
         last: Index,
     },
-    /// Like `Scrub`, but for a span of keys. This and the following variants require semantics 4.
+    /// Like `Scrub`, but for a span of keys. This and the following variants require semantics version 4.
     ScrubSpan {
         /// The applied index at which to compute the digest.
         at: Index,
@@ -183,7 +184,8 @@ pub struct Append {
     pub commit: Index,
     /// The leadership confirmation round that the response counts towards.
     pub round: u64,
-    /// The nonce of a follower that may have lost entries, and the leader's last index when it first echoed it (rule 9).
+    /// For a follower that may have lost entries: its nonce, and the leader's last index when it first echoed that nonce.
+    /// The follower counts towards quorums again once it has stored the log up to that index (rule 9).
     pub nonce: Option<(u64, Index)>,
     /// The first entry of each recent term in the leader's log, oldest first.
     pub terms: Vec<LogId>,
@@ -208,7 +210,7 @@ pub struct FollowerReport {
     pub mismatch: Option<LogMismatch>,
     /// The follower's applied index.
     pub applied: Index,
-    /// The confirmation round of the append.
+    /// The leadership confirmation round, echoed from the append.
     pub round: u64,
     /// Set while the follower may have lost entries, in which case `stored` counts towards no quorum.
     pub nonce: Option<u64>,

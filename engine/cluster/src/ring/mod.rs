@@ -1,4 +1,4 @@
-//! Layer 3: the ring of nodes. Each range is a replicated log with N, W and R quorums.
+//! The replication layer. Each range of hash slots is a Raft-style replicated log with configurable N, W and R quorums.
 //!
 //! The protocol does no I/O and has no clock or randomness of its own: each step takes an input and returns effects, which
 //! a driver executes. The same code therefore runs over sockets, in a browser and in the simulator. Its correctness rules

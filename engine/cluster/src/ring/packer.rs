@@ -1,7 +1,7 @@
 //! Packs the small payloads of consecutive entries into shared buffers.
 //!
-//! An entry is freed long after it was applied, when its memory is cold. With a buffer and a reference count of its
-//! own, that costs two more cache misses, and so does the next entry that reuses them.
+//! An entry is freed long after it was applied, when it is no longer in the CPU cache. A separate buffer and reference
+//! count per entry would cost two more cache misses when it is freed, and two when the next entry reuses that memory.
 
 use bytes::{Bytes, BytesMut};
 

@@ -88,7 +88,7 @@ pub enum Event {
     },
     /// The leader confirmed a read index.
     Confirmed {
-        /// The number of the confirmation round.
+        /// The number of the heartbeat round that confirmed the leadership.
         round: u64,
         /// The read index.
         index: Index,
@@ -125,7 +125,7 @@ pub enum Event {
         /// The follower's node.
         node: NodeId,
     },
-    /// This replica has caught up with a leader, and is no longer flagged as possibly having lost entries.
+    /// This replica has caught up with a leader, after possibly losing entries, and counts towards quorums again.
     #[serde(rename = "remembered")]
     LossFlagCleared,
     /// This replica's state differs from the leader's log; entries were written to the lost-writes file.

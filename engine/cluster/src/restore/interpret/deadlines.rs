@@ -22,7 +22,7 @@ pub(in crate::restore) enum Deferral {
     /// No AOF commands follow the snapshot.
     Nothing,
     /// A Trilith AOF follows. It logs every change to a short string with a deadline as a SET of the whole value, so only
-    /// collections and long strings need deferral.
+    /// collections and long (chunked) strings need deferral.
     Collections,
     /// An AOF from another server follows.
     Everything,

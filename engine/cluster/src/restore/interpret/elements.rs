@@ -20,9 +20,9 @@ use trilith_redis::command::table::Group;
 use trilith_redis::command::{Command, Deadline, ExpireCondition, Expiry, FieldArgs, Reply};
 use trilith_store::{ErrorKind, Result};
 
-/// Field deadlines kept in memory per hash. Further deadlines are shifted.
+/// Field deadlines kept in memory per hash. Further deadlines are shifted into the far future until replay ends.
 const MAX_DEFERRED_FIELDS: usize = 1024;
-/// The offset added to a shifted deadline: about 1,950 years.
+/// The offset that keeps a field's deadline from passing during replay: about 1,950 years.
 const SHIFT_MS: u64 = MAX_FIELD_DEADLINE_MS - (1 << 43);
 
 /// The real deadlines of one key's fields or members.
@@ -74,7 +74,7 @@ impl<K: Sink> Interpreter<'_, K> {
         MAX_FIELD_DEADLINE_MS
     }
 
-    /// Returns the real deadline if `sink_deadline_ms` is a shifted one.
+    /// Returns the real deadline if `sink_deadline_ms` was shifted by `SHIFT_MS`.
     fn unshifted(&self, sink_deadline_ms: u64) -> Option<u64> {
         let deadline_ms = sink_deadline_ms.checked_sub(SHIFT_MS)?;
         let is_shifted = (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms);

@@ -73,7 +73,7 @@ pub(super) struct Interpreter<'a, K> {
     key_deadlines: BTreeMap<Key, u64>,
     /// The deferred deadlines of hash fields and set members.
     element_deadlines: BTreeMap<Key, elements::DeferredElements>,
-    /// Keys with unknown values, as database and name hash: full names could take too much memory.
+    /// Keys whose values could not be loaded, as database and name hash: full names could take too much memory.
     unknown: BTreeSet<(u64, u64)>,
     /// Number of items skipped in the current file, by description.
     pub(super) skipped: SortedMap<String, u64>,
@@ -161,7 +161,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
     }
 
-    /// Applies a write, omitting keys with unknown values.
+    /// Applies a write, omitting keys whose values could not be loaded.
     async fn write(&mut self, command: Command) -> Result<()> {
         let Some(command) = self.known_part(command).await? else {
             return Ok(());

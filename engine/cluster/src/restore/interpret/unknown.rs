@@ -82,7 +82,7 @@ impl<K: Sink> Interpreter<'_, K> {
         self.drop_all(keys).await
     }
 
-    /// Returns the part of a write that can be applied despite unknown keys, if any.
+    /// Returns the part of a write, if any, that does not depend on keys whose values could not be loaded.
     pub(super) async fn known_part(&mut self, command: Command) -> Result<Option<Command>> {
         let database = self.databases.selected();
         match command {

@@ -1,7 +1,7 @@
 //! Writes whole values: from an RDB file, from SET and RESTORE, and from RENAME, MOVE and COPY.
 //!
-//! A collection or long string is written as a DEL, its pieces and its deadline. This keeps commands small, and makes
-//! loading the value idempotent.
+//! A collection or long string is written as a DEL, its contents in batches, and its deadline. This keeps commands small,
+//! and makes loading the value idempotent.
 
 use bytes::Bytes;
 
@@ -34,7 +34,7 @@ enum Origin {
 }
 
 impl Deferral {
-    /// Returns the lowest level at which this string's deadline is deferred.
+    /// Returns the lowest deferral level at which this string's deadline is withheld until replay ends.
     pub(super) fn for_string(value: &[u8]) -> Self {
         match value.len() {
             ..=SHORT_STRING_BYTES => Self::Everything,
@@ -67,7 +67,7 @@ impl<K: Sink> Interpreter<'_, K> {
             .await
     }
 
-    /// Drops the expired elements of a piece, or defers their deadlines until after replay.
+    /// Drops the expired elements of a batch, or defers their deadlines until after replay.
     pub(super) fn expire_elements(
         &mut self,
         key: &Key,
@@ -80,7 +80,7 @@ impl<K: Sink> Interpreter<'_, K> {
         }
     }
 
-    /// Adds the next piece to a collection.
+    /// Adds the next batch of elements to a collection.
     pub(super) async fn send_piece(&mut self, key: &Key, piece: Piece) -> Result<()> {
         for args in piece.commands(&key.name) {
             self.send_args(key, args).await?;
@@ -270,7 +270,8 @@ impl<K: Sink> Interpreter<'_, K> {
         Some(transfer)
     }
 
-    /// Applies a transfer. A cluster rejects transfers across slots, so those read the value and write it again.
+    /// Applies a RENAME, MOVE or COPY. A cluster rejects these across slots, so the value is read and written again unless
+    /// the sink can rename the key itself.
     pub(super) async fn transfer(&mut self, transfer: Transfer) -> Result<()> {
         let Transfer {
             from,

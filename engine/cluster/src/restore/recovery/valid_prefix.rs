@@ -62,7 +62,7 @@ struct ReadState {
     positions: Positions,
     has_commands: bool,
     overlap: Overlap,
-    /// Whether the last item was a positions line. A marker can span several such lines.
+    /// Whether the last item was an annotation with log positions. One set of positions can span several such lines.
     is_in_marker: bool,
 }
 

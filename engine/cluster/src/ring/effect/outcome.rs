@@ -32,9 +32,9 @@ pub enum Outcome {
     Rejected(Rejection),
     /// The request may or may not take effect.
     Unknown,
-    /// The result of a call that the leader's driver has run. Requires semantics 4.
+    /// The result of a request, such as a script, that was forwarded to run on the leader. Requires semantics version 4.
     CallResult(Bytes),
-    /// A prefix of a batch of writes, possibly the whole batch, has completed. Requires semantics 4.
+    /// A prefix of a batch of writes, possibly the whole batch, has completed. Requires semantics version 4.
     Batch {
         /// The replies of the completed writes, at least one.
         replies: Vec<Reply>,
@@ -54,11 +54,12 @@ pub enum Rejection {
     Busy,
     /// A leadership transfer or membership change is in progress.
     ChangeInProgress,
-    /// This replica is void: its state has diverged, and must first be replaced by a snapshot.
+    /// This replica has no usable state: it has diverged from the leader's log, is installing a snapshot, or was never
+    /// initialised.
     Void,
     /// The leader's store currently rejects writes, and no other replica can take over.
     ReadOnly,
-    /// Recovery was requested, but the range has a leader.
+    /// Forced recovery from quorum loss was requested, but the range has a leader.
     HasLeader,
     /// The request is invalid for this range.
     Invalid(InvalidRequest),

@@ -1,7 +1,8 @@
 //! Serialisation of the cluster map.
 //!
 //! Postcard has no optional fields, and older nodes must be able to read the map during an upgrade. A map with the oldest
-//! semantics therefore keeps the old layout, and every other layout begins with 0, which is not a valid map version:
+//! semantics version therefore keeps the old layout, and every other layout begins with 0, which is not a valid map
+//! version:
 //!
 //! ```text
 //! oldest semantics   version | members | table | quorum | rebalancing | removed | users
@@ -9,7 +10,7 @@
 //! standalone mode    0 | 0 u8 | semantics u8 | libraries | the same
 //! ```
 //!
-//! From semantics 5 on, `replacements` follows.
+//! From semantics version 5 on, `replacements` follows.
 
 use std::fmt;
 
@@ -26,10 +27,10 @@ use trilith_redis::Mode;
 use trilith_redis::command::SEMANTICS_0_3;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-/// Takes the position of the map version in layouts that include the semantics.
+/// Written in place of the map version to mark a layout that includes the semantics version.
 const EXTENDED_MARKER: u64 = 0;
 
-/// Takes the position of the semantics in standalone mode, which older versions cannot join.
+/// Written in place of the semantics version to mark standalone mode. Older nodes cannot join such a cluster.
 const STANDALONE_MARKER: u8 = 0;
 
 /// The number of fields in the longest layout.

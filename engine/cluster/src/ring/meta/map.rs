@@ -15,7 +15,7 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 
 const MAX_META_REPLICAS: usize = 5;
 
-/// The semantics version of a cluster map that records none: strings in database 0.
+/// The semantics version of a cluster map that records none. It supports only strings in database 0.
 pub const OLDEST_SEMANTICS: u8 = 2;
 
 /// A node's address, as configured by the operator.
@@ -178,7 +178,7 @@ impl ClusterMap {
         nodes
     }
 
-    /// The quorums of the meta range: a majority of its holders.
+    /// The quorums of the meta range: a majority of its replicas.
     pub fn meta_quorum(&self) -> Quorum {
         let n = self.meta_holders().len().max(1) as u8;
         let majority = n / 2 + 1;

@@ -40,12 +40,13 @@ pub enum Proposal {
         /// The nodes that support that version.
         supported_by: Vec<NodeId>,
     },
-    /// Changes function libraries atomically. Nodes with the oldest semantics cannot decode this variant.
+    /// Changes function libraries atomically. Nodes at the oldest semantics version cannot decode this variant.
     Libraries(Vec<LibraryChange>),
-    /// Makes a voter the preferred leader. Only for standalone mode, which no node with older semantics can join.
+    /// Makes a voter the preferred leader. Only for standalone mode, which nodes too old to decode this variant cannot
+    /// join.
     PreferLeader(NodeId),
     /// Swaps a dead member for a new node in one change, so that no range drops below N replicas. This and later variants
-    /// need semantics 5.
+    /// need semantics version 5.
     Replace {
         /// The member to replace.
         dead: NodeId,
@@ -121,7 +122,7 @@ pub enum ProposalError {
     /// A concurrent change was applied first.
     #[error("the user or library was modified concurrently")]
     Conflict,
-    /// A member is not listed as supporting the new semantics, because it joined after the proposal was made.
+    /// A member is not listed as supporting the new version, because it joined after the proposal was made.
     #[error("a member may be running an older version")]
     OlderMember,
     /// The node cannot be the preferred leader: it is a learner, or placement chooses the leaders (cluster mode).

@@ -109,7 +109,7 @@ mod tests {
     fn legacy_map_without_users_is_decoded() {
         let mut map =
             ClusterMap::single_node(NodeId(1), "1:6379".into(), "a".into(), Quorum::SINGLE);
-        // The layout of these semantics ends with the user count.
+        // At this semantics version, the encoded map ends with the user count.
         map.semantics = OLDEST_SEMANTICS;
         let state = postcard::to_allocvec(&map).unwrap();
         let (count, older) = state.split_last().unwrap();

@@ -1,4 +1,4 @@
-//! Chooses each range's leader among its holders. Current leaders are kept where they fit their members' shares, and each
+//! Chooses each range's leader among its replicas. Current leaders are kept where they fit their members' shares, and each
 //! missing one is assigned by an augmenting path.
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
@@ -24,7 +24,7 @@ struct Plan<'a> {
     rows: &'a [Vec<usize>],
     ideals: Vec<IdealShare>,
     /// The number of ranges that each member should lead: the floor or the ceiling of its ideal share. Not every choice of
-    /// members to round up is feasible, so a path may transfer the rounding to another member.
+    /// members to round up is feasible, so an augmenting path may round one member up and another down.
     shares: Vec<usize>,
     /// The leader of each range, and the ranges that each member leads.
     leaders: Vec<Option<usize>>,
@@ -81,7 +81,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Removes leaderships from members above their share, first those that another holder has the capacity to take.
+    /// Removes leaderships from members above their share, first those that another replica's node has the capacity to
+    /// take.
     fn shed_surplus(&mut self) {
         for member in 0..self.roster.len() {
             if self.led[member].len() <= self.shares[member] {
@@ -106,8 +107,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Finds leaders for ranges that have none, by paths that change at most `limit` leaders. Returns whether every
-    /// range has one.
+    /// Finds leaders for ranges that have none, by augmenting paths that change at most `limit` leaders. Returns whether
+    /// every range has one.
     fn fill(&mut self, limit: i32) -> bool {
         for range in 0..self.rows.len() {
             if self.leaders[range].is_some() {
@@ -134,7 +135,7 @@ impl<'a> Plan<'a> {
         self.leaders.iter().all(Option::is_some)
     }
 
-    /// Returns the range's holder with the most spare capacity for leaderships.
+    /// Returns the member with the most spare capacity for leaderships, among those with a replica of the range.
     fn best_candidate(&self, range: usize) -> Option<usize> {
         let holders = self.rows[range].iter().copied();
         let spare = |member| self.spare_capacity(member);
@@ -143,8 +144,8 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The residual graph of the leader assignment. A range has edges to its holders. A member at its share gives up another
-/// range, or takes over the extra leadership of a member whose share was rounded up.
+/// The residual graph of the leader assignment. A range has edges to the members that hold its replicas. A member at its
+/// share gives up another range, or takes over the extra leadership of a member whose share was rounded up.
 impl ResidualGraph for Plan<'_> {
     fn edges(&self, vertex: Vertex, zero_cost_only: bool, out: &mut Vec<Edge>) {
         match vertex {

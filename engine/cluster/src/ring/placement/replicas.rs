@@ -6,7 +6,7 @@ use super::shares::{self, ReplicaShares};
 use super::{OldRow, Roster};
 use trilith_store::sorted::sort_cold_by_key;
 
-/// Returns the `replica_count` holders of each range, in no particular order.
+/// Returns the `replica_count` members that hold each range, in no particular order.
 pub(super) fn assign(roster: &Roster, old: &[OldRow], replica_count: usize) -> Vec<Vec<usize>> {
     let mut plan = Plan::new(roster, old, replica_count);
     plan.shed_by_range();
@@ -148,8 +148,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Places missing replicas by paths that cost at most `limit` moves: first those that a specific zone needs, then the
-    /// rest. Returns whether all are placed.
+    /// Places missing replicas by augmenting paths that cost at most `limit` moves: first those that a specific zone needs,
+    /// then the rest. Returns whether all are placed.
     fn fill(&mut self, limit: i32) -> bool {
         let mut dead_ends = DeadEnds::default();
         for range in 0..self.rows.len() {

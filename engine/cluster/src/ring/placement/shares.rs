@@ -133,8 +133,8 @@ pub(super) fn replica_shares(
     }
 }
 
-/// Returns the ideal number of ranges that each member leads: by weight for a full member, and otherwise in proportion to
-/// its replicas.
+/// Returns the ideal number of ranges that each member leads: by weight if it has a replica of every range, and otherwise
+/// in proportion to its replicas.
 pub(super) fn leader_shares(
     roster: &Roster,
     rows: &[Vec<usize>],

@@ -17,7 +17,7 @@ use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 pub struct Position {
     /// The entry's term and index.
     pub at: LogId,
-    /// The entry's timestamp in milliseconds, by the range's clock.
+    /// The entry's timestamp in milliseconds, by the range's expiry clock.
     pub time_ms: u64,
 }
 
@@ -158,7 +158,8 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         (self.store).read_pinned(self.range as u16, self.status, pin, boundary)
     }
 
-    /// Reads about `bytes` of RDB items, or returns an empty part at the end. Skips keys that had expired by the log's time.
+    /// Reads about `bytes` of RDB items, or returns an empty part at the end. Skips keys expired as of the last applied
+    /// entry.
     ///
     /// # Errors
     /// `Invalid` once the replica has been destroyed or replaced; storage errors, including corruption. The backup cannot

@@ -10,7 +10,7 @@ use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
 use trilith_store::ranges::{EntryMeta, LOSS_FLAG, LogOperation, StoredHardState, StoredRange};
 
-/// The bit of [`HardState::void`] in the stored flags.
+/// The bit in the stored flags for [`HardState::void`]: the replica has diverged from the leader's log.
 const VOID: u32 = 2;
 
 pub(super) fn stored_hard_state(state: &HardState) -> StoredHardState {

@@ -1,6 +1,8 @@
-//! Holds on the keys that large results are being built from. Writes to those keys wait, and all others continue.
+//! Advisory locks on the source keys of a command, such as SUNIONSTORE, whose large result is computed in the background.
+//! Writes to those keys wait, and all others continue.
 //!
-//! A hold only ensures progress. If a write gets past it, the result no longer matches its plan and is built again.
+//! Key locks ensure progress, not correctness. If a write bypasses one, the command detects that its sources have changed,
+//! and computes the result again.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -10,7 +12,7 @@ use trilith_store::record::hash_key;
 use trilith_store::signal::Signal;
 use trilith_store::sorted::SortedMap;
 
-/// The holds of all nodes, indexed by owner.
+/// The advisory key locks of all nodes, by owner.
 #[derive(Default)]
 pub(crate) struct Holds {
     by_owner: Mutex<SortedMap<u64, Hold>>,
@@ -21,7 +23,7 @@ pub(crate) struct Holds {
 struct Hold {
     /// The hashes of the keys, in any database.
     keys: BTreeSet<u64>,
-    /// The expiry time of the lease, if the hold belongs to another node.
+    /// The expiry time of the lease, if the key lock belongs to another node.
     lease_ms: Option<u64>,
 }
 
@@ -31,12 +33,12 @@ impl Holds {
         self.has_any.load(Relaxed)
     }
 
-    /// Whether `owner` still has a hold on keys, in which case the chunks of its build must not be swept.
+    /// Whether `owner` still has a key lock, in which case the value that it is writing must not be garbage-collected.
     pub fn has_owner(&self, owner: u64) -> bool {
         self.by_owner.lock().contains_key(&owner)
     }
 
-    /// The owner of a hold on this key.
+    /// The owner of a lock on this key.
     #[inline]
     pub fn owner_of(&self, key: &[u8]) -> Option<u64> {
         let hash = self.has_any().then(|| hash_key(key))?;
@@ -45,7 +47,7 @@ impl Holds {
         found.map(|(&owner, _)| owner)
     }
 
-    /// Creates a local hold, unless another hold covers any of the keys. The error is the owner of that hold.
+    /// Locks the keys for a local owner, unless any is already locked. The error is the owner of the conflicting lock.
     pub fn try_add(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
         let mut keys = BTreeSet::new();
         keys.extend(hashes);
@@ -59,7 +61,7 @@ impl Holds {
         Ok(())
     }
 
-    /// Creates, extends or renews a hold.
+    /// Creates a key lock, or adds keys to it and renews its lease. Does not check for conflicts.
     pub fn add(&self, owner: u64, keys: impl IntoIterator<Item = u64>, lease_ms: Option<u64>) {
         let mut holds = self.by_owner.lock();
         let hold = holds.entry(owner).or_insert_with(|| Hold {
@@ -71,7 +73,7 @@ impl Holds {
         self.has_any.store(true, Relaxed);
     }
 
-    /// The owners and key hashes of this node's non-empty holds.
+    /// The owners and key hashes of this node's non-empty key locks.
     pub fn local(&self) -> Vec<(u64, Vec<u64>)> {
         let holds = self.by_owner.lock();
         holds
@@ -85,7 +87,7 @@ impl Holds {
         self.retain(|other, _| other != owner);
     }
 
-    /// Releases the holds whose leases have expired.
+    /// Releases the key locks whose leases have expired.
     pub fn expire(&self, now_ms: u64) {
         self.retain(|_, hold| hold.lease_ms.is_none_or(|lease_ms| lease_ms > now_ms));
     }

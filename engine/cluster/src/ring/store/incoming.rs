@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let next = ingest.next_part();
         self.inner.incoming.lock().insert(range, ingest);
         if matches!(&stored, Err(error) if error.kind() == ErrorKind::Full) {
-            // The leader abandons a snapshot for a read-only replica, and these SSTables may be what keeps the disk full.
+            // The leader stops sending a snapshot to a read-only replica, and its parts may be what keeps the disk full.
             self.try_discard_parts(range).await?;
         }
         stored.map(|()| next)

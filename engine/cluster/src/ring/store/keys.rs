@@ -14,7 +14,7 @@ use trilith_store::db::{Range, Scan};
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
 
-/// The maximum deleted or expired keys that a listing skips. Other writes may be waiting for its script or transaction.
+/// The limit on deleted or expired keys that a listing skips. In a script or transaction, a listing may block other writes.
 const MAX_DEAD_KEYS: usize = 50_000;
 
 /// The number of records that a key listing may still examine.

@@ -2,12 +2,12 @@
 //!
 //! The ranges share one WAL and one LSM tree. A record is appended immediately, is safe once it is durable, and takes
 //! effect when the range's replica declares it committed; the store never decides that. Opening the store returns
-//! everything that was durable, and flags the ranges that may have lost records.
+//! everything that was durable, and marks the ranges that may have lost records.
 //!
 //! A WAL that fails or runs out of space is repaired online. Pending records keep their order and become durable after the
 //! repair, and until then [`RangeStore::transient_error`] signals that no more work should be submitted. Operations that
 //! lack free space wait for it. If the repair fails, pending requests fail with its error, no more are accepted, and on the
-//! next open every range is flagged as having possibly lost entries (rule 9). A failure to apply an entry stops its range,
+//! next open every range is marked as having possibly lost entries (rule 9). A failure to apply an entry stops its range,
 //! because later entries depend on it.
 
 mod backup;
@@ -103,7 +103,8 @@ struct Inner<S: Storage, R: Runtime> {
     /// The collection size limits that are recorded in new entries.
     limits: Mutex<Limits>,
     read_ahead: prepare::ReadAhead,
-    /// The number of backward steps of the ranges' clocks. Incremented before each is applied.
+    /// The number of times that any range's expiry clock was set back. Incremented before the entry that does so is
+    /// applied.
     clock_steps_back: AtomicU64,
     /// The maximum WAL bytes by which a follower may lag and still catch up from the log.
     wal_retention: AtomicU64,
@@ -266,7 +267,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let ranges = self.ranges();
         let admitted = std::pin::pin!(ranges.admit(bytes));
         match self.unless_unwritable(admitted).await.flatten() {
-            // In delete-only mode, each write is accepted or rejected when it is appended.
+            // A full store that still accepts deletes checks each write when it is appended instead.
             Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
             admitted => admitted,
         }
@@ -285,7 +286,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.apply_with_reads(range, entries, &[]).await
     }
 
-    /// As [`Self::apply`], and starts each piggybacked read after its entry. `reads` must be sorted by entry index.
+    /// As [`Self::apply`], and starts each pipelined read in `reads` right after the entry that it follows. `reads` must be
+    /// sorted by entry index.
     pub(crate) async fn apply_with_reads(
         &self,
         range: RangeId,
@@ -421,8 +423,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.ranges().create_ranges(replacements).await
     }
 
-    /// Destroys a replica: removes its keys, log and hard state, and records its incarnation. Takes seconds, so that other
-    /// replicas can be destroyed in the same batch; see [`RangeDb::expedite_destroys`].
+    /// Destroys a replica: removes its keys, log and hard state, and records its incarnation. Waits a few seconds, so that
+    /// other replicas can be destroyed in the same batch; see [`RangeDb::expedite_destroys`].
     ///
     /// # Errors
     /// `Invalid` if this node has no such replica; storage errors, which leave the replica in place.

@@ -52,7 +52,8 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         .await
     }
 
-    /// As [`Self::run`], for reads that block no write. Also runs the searches that they request.
+    /// As [`Self::run`], for reads that block no write. Also runs the incremental scans that they request to find the
+    /// non-expiring fields of large hashes.
     pub(super) async fn run_with_searches<T>(
         &mut self,
         scope: &Scope,

@@ -1,4 +1,5 @@
-//! Piggybacked reads, which are not logged and run as soon as the preceding write is applied on their node.
+//! Piggybacked reads: reads that follow a write in a pipeline. They are not logged, and run as soon as that write is
+//! applied on their node.
 
 use std::sync::Arc;
 
@@ -12,20 +13,20 @@ use trilith_store::db::Pin;
 use trilith_store::ranges::Records;
 use trilith_store::{Result, Runtime, Storage};
 
-/// A piggybacked read, with the id of the entry that it follows.
+/// A pipelined read, with the id of the log entry of the write that it follows.
 pub type PositionedRead<S, R> = (LogId, Arc<PiggybackedRead<S, R>>);
 
 /// A read in a pipeline that runs when the write before it is applied.
 pub struct PiggybackedRead<S: Storage, R: Runtime> {
     command: Command,
-    /// Whether the reply may be a [`Reply::Long`].
+    /// Whether the reply may be paged ([`Reply::Long`]).
     can_stream: bool,
     progress: Mutex<Option<Progress<S, R>>>,
 }
 
 enum Progress<S: Storage, R: Runtime> {
     Done(Reply, ReadSummary),
-    /// The read missed the cache or has a long reply. Holds the state after the entry, and the entry's time.
+    /// The read missed the cache or has a paged reply. Holds the state after the entry, and the entry's time.
     Pinned(Pin<S, R>, u64),
 }
 
@@ -57,7 +58,7 @@ fn next_read<'a, S: Storage, R: Runtime>(
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Runs the reads that follow `entry` on the state after it, and removes them from `pending`. Returns whether one
-    /// remains that needs [a pin](Self::pin_piggybacked).
+    /// remains that must finish later, on [a pinned state](Self::pin_piggybacked).
     pub(super) fn run_piggybacked(
         &self,
         pending: &mut &[PositionedRead<S, R>],
@@ -85,7 +86,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
     }
 
-    /// Returns the reply to a piggybacked read, or `None` if its entry has not been applied on this node.
+    /// Returns the reply to a pipelined read, or `None` if the write before it has not been applied on this node.
     pub(crate) async fn finish_piggybacked(
         &self,
         read: &PiggybackedRead<S, R>,

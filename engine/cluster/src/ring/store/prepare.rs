@@ -64,7 +64,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
     }
 
-    /// Fails if an entry is too large for the log, or for the memory budget where no quota limits it at apply.
+    /// Fails if an entry is too large for the log or, unless a memory quota is enforced when it is applied, for the memory
+    /// budget.
     ///
     /// # Errors
     /// `Invalid` if the entry is too large.
@@ -93,7 +94,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             let value = values.as_mut().and_then(Iterator::next);
             let inline = value.map_or(usize::MAX, Bytes::len).min(large_value_bytes);
             let key_bytes = DEADLINE_PREFIX_BYTES + key.len();
-            // The record itself and, if it has a deadline, the new deadline and the old one's tombstone.
+            // Count two records per key: its own, and one in the deadline index.
             match command {
                 Command::Del(_) => needs.add(key_bytes),
                 _ => needs.add(key_bytes + inline),
@@ -144,8 +145,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         before > 0
     }
 
-    /// Loads the records that commands, each with its time and seed, will read at apply. Entries are applied serially, so a
-    /// disk read there would delay all later ones. Returns the first error.
+    /// Loads the records that `commands` (each with its timestamp and random seed) will read when they are applied. Entries
+    /// are applied serially, so a disk read there would delay all later ones. Returns the first error.
     pub(crate) async fn read_ahead(&self, commands: &[(&Command, u64, u64)]) -> Result<()> {
         let mut outcome = Ok(());
         for commands in commands.chunks(MAX_CONCURRENT_LOADS) {
@@ -180,14 +181,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let _read = self.read_ahead(&commands.collect::<Vec<_>>()).await;
     }
 
-    /// Reads ahead for a sweep's removals, each of which reads hundreds of records.
+    /// Reads ahead for expiry and garbage collection entries, each of which reads hundreds of records.
     pub(crate) async fn read_ahead_for_sweep(&self, range: u16, payloads: &[Bytes], now_ms: u64) {
         let mut scope = Scope {
             ranges: range..range + 1,
             params: self.apply_params(Quota::Memory(u64::MAX)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
-        // Use the same semantics as at apply.
+        // Use the same semantics version as when the entries are applied.
         scope.params.semantics = METERED_SINCE;
         for payload in payloads {
             let read = |state: &mut State<'_>| prefetch_for_maintenance(payload, state);

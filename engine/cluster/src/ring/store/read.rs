@@ -1,4 +1,5 @@
-//! Runs reads on the applied state. The caller supplies the time, which is the log's rather than the wall clock's.
+//! Runs reads on the applied state. Expiry is judged by the log's time (the timestamp of the last applied entry), not by
+//! the wall clock.
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -16,17 +17,17 @@ use trilith_store::{Result, Runtime, Storage};
 /// A read's reply and statistics.
 #[derive(Clone, Debug)]
 pub struct ReadResult {
-    /// The reply as of the log's time.
+    /// The reply as of the last applied entry's timestamp.
     pub reply: Reply,
-    /// The reply as of the range's clock, if the clock is ahead of the log and that affects the reply.
+    /// The reply as of the range's expiry clock, if that is later than the last applied entry and affects the reply.
     pub reply_at_clock: Option<Reply>,
-    /// Whether a key has expired by the clock but not by the log's time. A strong read then waits for the log to advance.
+    /// Whether a key has expired since the last applied entry's timestamp. A strong read then waits for a later entry.
     pub has_unlogged_expiry: bool,
     /// The number of keys found.
     pub hits: u64,
     /// The number of keys not found.
     pub misses: u64,
-    /// [`ReadSummary::expired_field_ms`], as of the log's time.
+    /// [`ReadSummary::expired_field_ms`], as of the last applied entry's timestamp.
     pub expired_field_ms: Option<u64>,
 }
 
@@ -40,9 +41,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(self.overlay().read(command, &scope).await?.0)
     }
 
-    /// As [`RangeStore::read`], at the time of the range's log, provided that the range has applied `min_index`. `clock`
-    /// reads the range's clock (rule 11). Returns `None` if the read must be retried: the replica is behind or being
-    /// replaced, or a clock has just stepped back.
+    /// As [`RangeStore::read`], as of the last applied entry's timestamp, provided that the range has applied `min_index`.
+    /// `clock` reads the range's expiry clock (rule 11). Returns `None` if the read must be retried: the replica is behind
+    /// or being replaced, or a clock has just stepped back.
     ///
     /// # Errors
     /// As [`RangeStore::read`]; `Invalid` if this node has no replica of the range.
@@ -56,10 +57,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<Option<ReadResult>> {
         let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
         let mut overlay = self.overlay();
-        // Read the status after pinning, so that the state is never newer than this time.
+        // Read the status after pinning, so that the pinned state is never newer than the status's timestamp.
         let status = self.ranges().status(range)?;
         let applied = status.applied;
-        // The state before a backward clock step has expired keys that would be live at the time after it.
+        // A state pinned before the clock was set back may have expired keys, which the new, earlier time would revive.
         let has_stepped_back = self.inner.clock_steps_back.load(SeqCst) != clock_steps_back;
         if status.is_replacing || applied.index < min_index || has_stepped_back {
             return Ok(None);
@@ -90,8 +91,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Looks up a string in memory only. Returns `true` and appends its value to `out` if it exists, `false` if it does
-    /// not, and `None` if [`RangeStore::read_range`] is needed. Neither the log's time nor the clock may be later than
-    /// `now_ms`.
+    /// not, and `None` if [`RangeStore::read_range`] is needed. Neither the last applied entry's timestamp nor the range's
+    /// expiry clock may be later than `now_ms`.
     #[inline]
     pub(crate) fn get_cached(
         &self,
@@ -100,7 +101,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         now_ms: impl Fn() -> u64,
         out: &mut Vec<u8>,
     ) -> Option<bool> {
-        // Leave keys that may have expired by either clock to the slow path.
+        // Leave keys that may have expired to the slow path.
         let alive = |meta: Meta| {
             let is_alive = meta.deadline_ms == 0 || is_alive(meta.deadline_ms, now_ms());
             (meta.value_type == Type::String.encode(false) && is_alive).then_some(true)
@@ -124,7 +125,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
         let applied = self.ranges().status(range).ok()?.applied;
-        // The clock steps back when the step's entry is appended, but the state's time only when it is applied.
+        // A backward step changes the clock when its entry is appended, but `applied.time_ms` only when it is applied.
         let now_ms = || clock().max(applied.time_ms);
         let (namespace, mut value) = (self.mode().namespace_of(database, key), Vec::new());
         let is_found = self.get_cached(namespace, key, now_ms, &mut value)?;
@@ -138,7 +139,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         })
     }
 
-    /// Serves any read from memory, provided that its reply is short and not an error.
+    /// Serves any read from memory, provided that its reply is neither paged nor an error.
     pub(crate) fn read_cached(
         &self,
         command: &Command,
@@ -190,7 +191,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         })
     }
 
-    /// Runs a read on a pinned state. If `can_stream`, the reply may be a [`Reply::Long`].
+    /// Runs a read on a pinned state. If `can_stream`, the reply may be paged ([`Reply::Long`]).
     ///
     /// # Errors
     /// As [`RangeStore::read`].

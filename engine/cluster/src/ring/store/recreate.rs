@@ -12,8 +12,8 @@ use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Recreates an empty range with this replica as its only member, starting at the entry of `me`'s incarnation. `map` is
-    /// the initial state of [`META`]. Durable on return.
+    /// Recreates an empty range with this replica as its only member. The log starts at `me.incarnation`. `map` is the
+    /// initial state of [`META`]. Durable on return.
     ///
     /// # Errors
     /// `Invalid` if this node has a replica with a known configuration; storage errors.

@@ -1,4 +1,4 @@
-//! Runs the [searches](Search) that commands request on a pinned state, yielding to other tasks between steps.
+//! Runs [searches](Search) for the non-expiring fields of large hashes on a pinned state, yielding between steps.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,7 @@ use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
 
-/// The number of hashes whose last result is kept.
+/// The number of hashes whose last search result is cached.
 const MAX_RECENT: usize = 4;
 
 /// The latest search results. Searches run one at a time, so that many readers of one hash share a single scan.
@@ -38,7 +38,7 @@ impl RecentSearches {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Runs a search on the state that its command has read.
+    /// Searches a large hash for its non-expiring fields, in the state that the requesting command has read.
     pub(crate) async fn search(
         &self,
         pin: Pin<S, R>,

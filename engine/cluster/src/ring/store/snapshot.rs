@@ -22,7 +22,7 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// The length of the range prefix of an internal key.
 const RANGE_PREFIX_BYTES: usize = 2;
-/// The fixed cost of a record towards the size of a scrub span. Replicas must agree on it.
+/// The per-record overhead that counts towards the size limit of a scrubbed key span. Replicas must agree on it.
 const RECORD_COST_BYTES: u64 = 64;
 
 /// A range's applied state, pinned.
@@ -120,8 +120,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((part.into(), last))
     }
 
-    /// Computes a checksum of a span of a snapshot, over every key that is live at the log's time, with its value, type and
-    /// deadline. Equal states have equal checksums. Also returns the start of the next span, which is empty after the last.
+    /// Computes a checksum of a span of a snapshot, over every key that is live at the snapshot's timestamp, with its
+    /// value, type and deadline. Equal states have equal checksums. Also returns the start of the next span, which is empty
+    /// after the last.
     ///
     /// # Errors
     /// Storage errors, including corruption.

@@ -87,7 +87,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     fn is_transient(&self, error: &Error) -> bool {
-        // With a reserve, only deletes free space, and a new store has nothing to delete.
+        // If only the store's own deletes can free space (as under a browser's quota), a new store would wait forever.
         let is_final = self.ranges().keeps_reserve() && !self.has_had_replica();
         !self.ranges().has_stopped()
             && !is_final

@@ -1,4 +1,4 @@
-//! The sweep, which finds a range's expired keys and fields, and chunks that no value references any more. The range's
+//! Garbage collection: finds a range's expired keys and fields, and chunks that no value references any more. The range's
 //! leader proposes their removal, so that all replicas remove the same records.
 
 use bytes::Bytes;
@@ -22,8 +22,8 @@ const MAX_REMOVALS: usize = 512;
 const MAX_HASHES: usize = 128;
 const MAX_PRUNED_KEYS: usize = 4;
 
-/// The progress of a sweep of one range. Removed records remain as tombstones until they are compacted, so a sweep that
-/// restarted from the beginning for each batch would take quadratic time.
+/// The progress of garbage collection in one range. Removed records remain as tombstones until they are compacted, so a
+/// scan that restarted from the beginning for each batch would take quadratic time.
 #[derive(Debug, Default)]
 pub struct SweepCursor {
     from_ms: u64,
@@ -31,9 +31,9 @@ pub struct SweepCursor {
     deadlines: SortedMap<u8, Vec<u8>>,
     /// For each database, the internal key at which to resume in the index of field deadlines.
     fields: SortedMap<u8, Vec<u8>>,
-    /// The earliest field deadline that was skipped because a build has a hold on its key.
+    /// The earliest field deadline that was skipped because its key is locked.
     skipped_ms: Option<u64>,
-    /// The internal key of the last collection that was swept, which may have more chunks.
+    /// The garbage marker of the last collection that was visited, which may have more chunks to remove.
     garbage: Option<Vec<u8>>,
 }
 
@@ -74,8 +74,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((payloads, next_ms))
     }
 
-    /// As [`Self::next_removals`], for expired keys and fields only. Removing fields from a key with a hold invalidates a
-    /// build, so a sweep that is not urgent sets `skip_held`.
+    /// As [`Self::next_removals`], for expired keys and fields only. Removing fields from a locked key forces the lock's
+    /// owner to recompute its result, so callers that can wait set `skip_held`.
     pub(crate) async fn next_expirations(
         &self,
         range: RangeId,
@@ -106,8 +106,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((payloads, next_ms.into_iter().min()))
     }
 
-    /// Returns a batch of hashes with expired fields, and the time of the next check. An entry may leave expired fields in
-    /// any of the hashes, so the cursor stays at the first.
+    /// Returns a batch of hashes with expired fields, and the time of the next check. One log entry may not remove all of
+    /// their expired fields, so the cursor stays at the first hash.
     async fn hashes_with_expired_fields(
         &self,
         namespace: Namespace,
@@ -186,8 +186,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             index_key.clone_into(start);
             let sweep = match self.stamp_of(first).await? {
                 Some(stamp) if self.key_holds().has_owner(stamp.owner) => continue,
-                // Remove the build's stamp (its progress record) first. Until then, a late increment of the build could add
-                // chunks that this scan would miss.
+                // The value was abandoned while it was being written. Remove its progress record first: until then, a
+                // delayed write could add chunks that this scan would miss.
                 Some(_) => Sweep {
                     database: first.namespace.database,
                     collection: first.collection,
@@ -212,7 +212,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(chunk.as_deref().and_then(BuildStamp::decode))
     }
 
-    /// Returns payloads that each prune a bounded part of one key.
+    /// Returns payloads that each free a bounded part of the subtrees that bulk removals have detached from one key.
     async fn prune_payloads(&self, range: u16) -> Result<Vec<Bytes>> {
         let (first, end) = pruning_marker_bounds(range);
         let (mut markers, mut payloads) = (self.scan(Range::between(&first, &end))?, Vec::new());

@@ -1,9 +1,9 @@
 //! Chooses keys to evict.
 //!
-//! An LSM tree cannot pick a random key cheaply, so a clock hand cycles through the keys in stored order, or through the
-//! deadline index. Under a random policy it samples the keys that it visits. Under LRU and LFU it selects those whose rank
-//! would have been in the lowest eighth of the previous lap. Neighbouring keys often have similar access patterns, so
-//! comparing a key with its neighbours would not work.
+//! An LSM tree cannot pick a random key cheaply, so a cursor (the hand of the CLOCK algorithm) cycles through the keys in
+//! stored order, or through the deadline index. Under a random policy it samples the keys that it visits. Under LRU and LFU
+//! it selects those whose rank (recency or frequency) would have been in the lowest eighth of the previous pass.
+//! Neighbouring keys often have similar access patterns, so comparing a key with its neighbours would not work.
 
 use bytes::Bytes;
 use trilith_redis::collection::Namespace;
@@ -17,15 +17,17 @@ use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
 
-/// The hand selects one in this many unranked keys. Skipping also lets it overtake a client that appends keys in order.
+/// Under a random policy, one in this many keys is evicted. Skipping also lets the scan overtake a client that appends keys
+/// in order.
 const SAMPLE_ONE_IN: u64 = 4;
 /// The maximum number of records that one call scans.
 const MAX_SCANNED_RECORDS: usize = 8192;
-/// A lap selects about one in this many ranked keys. Selecting fewer would be closer to true LRU, but scan more.
+/// Under LRU and LFU, a pass evicts about one in this many keys. Selecting fewer would be closer to true LRU, but scan
+/// more.
 const LOWEST_ONE_IN: usize = 8;
-/// The number of scores from which the next lap's cutoff is estimated.
+/// The number of scores from which the next pass's eviction cutoff is estimated.
 const SAMPLE_LEN: usize = 256;
-/// The number of random bits that follow the rank in a score, to break ties.
+/// The number of random bits that follow the LRU or LFU rank in an eviction score, to break ties.
 const TIE_BITS: u32 = 8;
 const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
 
@@ -38,19 +40,19 @@ pub(in crate::ring) struct Victim {
     pub key: Bytes,
 }
 
-/// The clock hand of eviction: the scan's position, and the criterion for selecting victims.
+/// The cursor of CLOCK-style eviction: the scan's position, and the criterion for selecting victims.
 pub(in crate::ring) struct ClockHand {
     only_volatile: bool,
     uses_ranks: bool,
     rng: Random,
     /// The internal key at which the scan resumes.
     position: Vec<u8>,
-    /// The highest score of a victim in this lap.
+    /// The highest score of a victim in this pass over the keys.
     cutoff: u64,
     unselected: Reservoir,
 }
 
-/// A uniform sample of the scores of the keys that were not selected in a lap.
+/// A uniform sample of the scores of the keys that were not selected in a pass.
 #[derive(Default)]
 struct Reservoir {
     scores: Vec<u64>,
@@ -87,7 +89,7 @@ impl ClockHand {
         }
     }
 
-    /// Whether the hand is at the start of a lap.
+    /// Whether the cursor is at the start of a pass over the keys.
     pub fn is_at_start(&self) -> bool {
         self.position.is_empty()
     }
@@ -97,7 +99,7 @@ impl ClockHand {
         let rank = if self.uses_ranks { rank() } else { 0 };
         let is_victim = self.random_score(rank) <= self.cutoff;
         if !is_victim && self.uses_ranks {
-            // Use new tie-break bits, as the next lap will: the keys that survived a tie all had high ones.
+            // Use new tie-break bits, as the next pass will: the keys that survived a tie all had high ones.
             let score = self.random_score(rank);
             self.unselected.offer(score, &mut self.rng);
         }
@@ -116,8 +118,8 @@ impl ClockHand {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Advances the hand through the namespaces (in ascending order) until it has `count` victims, has scanned
-    /// `MAX_SCANNED_RECORDS`, or ends a lap.
+    /// Advances the cursor through the namespaces (in ascending order) until it has `count` victims, has scanned
+    /// `MAX_SCANNED_RECORDS`, or completes a pass.
     pub(in crate::ring) async fn sample_victims(
         &self,
         namespaces: &[Namespace],

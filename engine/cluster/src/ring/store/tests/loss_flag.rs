@@ -1,4 +1,4 @@
-//! When recovery flags a replica as having possibly lost entries (rule 9).
+//! Tests of when recovery marks a replica as having possibly lost entries (rule 9).
 
 use super::*;
 
@@ -49,7 +49,7 @@ fn setting_and_clearing_the_flag_both_survive_restarts() {
     let process = process.kill();
     assert!(!is_flagged(&process));
     assert_eq!(process.range(5).state, state(4, None));
-    // Another power loss sets the flag again, overriding the record that cleared it.
+    // Another power loss sets the data-loss flag again, overriding the record that cleared it.
     assert!(is_flagged(&process.restart(CrashMode::PowerLoss)));
 }
 

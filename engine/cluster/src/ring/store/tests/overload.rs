@@ -163,8 +163,8 @@ async fn churn_replica(
     Ok(())
 }
 
-/// A simulated cluster holds so little data that it hardly ever merges level 0 with itself, and rarely has several
-/// replacements in one batch. This simulates one store in which both are common.
+/// A simulated cluster holds so little data that it hardly ever runs an intra-L0 compaction, and rarely replaces several
+/// ranges in one batch. This simulates one store in which both are common.
 #[test]
 fn replicas_are_created_and_destroyed_while_background_work_is_starved() {
     let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);

@@ -252,7 +252,7 @@ fn replicas_recreated_in_sequence_share_one_hash_table_sweep() {
     recreate(7, 12);
     assert_eq!(sweeps(), before + 1);
     assert_eq!(process.get(9, 1).unwrap(), b"old");
-    // Destroying and recreating a replica again needs another sweep.
+    // Destroying and recreating a replica again needs another scan of the hash table for stale entries.
     destroy(7);
     recreate(7, 20);
     assert_eq!(sweeps(), before + 2);

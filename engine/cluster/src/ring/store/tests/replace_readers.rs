@@ -25,7 +25,7 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
     target.commit(8, &[put(8, 1, 1, b"old")]);
     target.flush();
     let mut install = Box::pin(prepare_install(&target));
-    // Starving flushes stalls the sweep of the hash table.
+    // Starving flushes stalls the removal of the range's stale entries from the hash table.
     target.runtime.starve(Work::Flush);
     let timeout = target.runtime.sleep(Duration::from_secs(1));
     target.block_on(or(&mut install, timeout));

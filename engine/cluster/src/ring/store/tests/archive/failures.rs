@@ -90,7 +90,7 @@ fn a_failed_sync_abandons_the_file_and_starts_a_new_chain() {
     store.set(1, 3, b"meanwhile");
     check_recovered(&store);
     let chains = store.files().manifest.chains().unwrap();
-    // No chain continues from the old base.
+    // No restorable sequence of files starts from the old base file.
     for chain in &chains {
         assert_ne!(chain.base.as_ref().unwrap().name, base.name);
     }
@@ -255,7 +255,7 @@ fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
         runtime.starve(Work::Ring);
         let opening = RangeStore::open(storage.clone(), runtime.clone(), archive_options(Sync::No));
         let (store, recovered) = runtime.block_on(opening).unwrap();
-        // The feed starts, and the task that would create its file does not run.
+        // Commands start to be buffered for the AOF, but the task that would create its file does not run.
         runtime.block_on(runtime.sleep(Duration::from_millis(10)));
         runtime.starve(Work::Archive);
         runtime.unstarve(Work::Ring);

@@ -1,4 +1,4 @@
-//! A range that is destroyed or installed leaves a gap in the AOF, which the next base closes.
+//! Destroying a replica or installing a snapshot leaves a gap in the AOF, which the next base file closes.
 
 use super::super::replace::stage_snapshot;
 use super::*;

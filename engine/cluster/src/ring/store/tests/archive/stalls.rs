@@ -1,4 +1,4 @@
-//! Operations on the archive that hang: the store continues, the gap is recorded, and a new base closes it.
+//! Operations on the archive that hang: the store continues, the gap is recorded, and a new base file closes it.
 
 use super::super::replace::{snapshot_head, snapshot_parts, stage_snapshot};
 use super::failures::{check_recovered, ends_with_gap, is_archive_op, is_incr_file_op, touches};
@@ -52,7 +52,7 @@ impl ArchivedStore {
         self.process.runtime.wall_ms() / 1000
     }
 
-    /// Writes more than the feed can buffer, and flushes. Returns the elapsed time.
+    /// Writes more than the AOF buffer can hold, and flushes. Returns the elapsed time.
     fn fill(&mut self) -> Duration {
         let start = self.now();
         for n in 0..40 {
@@ -220,7 +220,7 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
         store.hang(When::any().matching(touches("base.rdb")));
         store.archiver().rewrite_aof().unwrap();
         store.sleep(Duration::from_secs(1));
-        // This command would be loaded twice if a later base replaced the listed one.
+        // This command would be loaded twice if a later base file replaced the one in the manifest.
         store.run(0, &super::lists::parse_command(0, 0, "APPEND KEY +"));
         let value = (b"v+".to_vec(), 0);
         store.model.insert(key(RANGES[0], 0).to_vec(), value);
