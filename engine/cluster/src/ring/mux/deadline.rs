@@ -11,7 +11,7 @@ const MAX_DRIFT_DIVISOR: u64 = 100;
 /// The time from which a request must no longer be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deadline {
-    /// The token of the process whose clock applies. Each process's clock has a different origin.
+    /// The random id of the process whose clock applies. Each process's clock has a different origin.
     pub token: u64,
     /// The deadline, in that process's monotonic clock.
     pub at_ms: u64,
@@ -27,7 +27,7 @@ impl Deadline {
 /// A reading of another node's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerClock {
-    /// The token of the peer's process.
+    /// The random id of the peer's process.
     pub token: u64,
     /// The peer's clock when it sent the reading.
     pub sent_ms: u64,

@@ -68,7 +68,7 @@ impl OutboundRequests {
         }
     }
 
-    /// Makes future attempt ids congruent to `index` modulo `count`.
+    /// Makes future attempt ids congruent to `index` modulo `count`, so that they are unique across shards.
     pub(super) fn set_shard(&mut self, index: u64, count: u64) {
         self.next_attempt_id = self.next_attempt_id - self.next_attempt_id % count + index;
         self.stride = count;
@@ -132,7 +132,7 @@ impl ReplicaMux {
     }
 
     fn submit_locally(&mut self, now: Now, pending: OutboundRequest, out: &mut Vec<MuxEffect>) {
-        // The driver runs local calls without the multiplexer.
+        // On the leader's own node, the driver runs scripts and `WATCH` without the multiplexer.
         if pending.kind == RequestKind::Call || !self.replicas.contains_key(&pending.range) {
             return out.push(pending.reply(Outcome::NotLeader(None)));
         }
@@ -165,7 +165,7 @@ impl ReplicaMux {
         };
         pending.tracker = self.track(pending.range);
         let clock = self.peers.clocks.get(&next);
-        // A deadline needs the target's clock. The meta range is exempt: a joining node has no health reports yet.
+        // A deadline needs the target's clock. The meta range is exempt: a joining node knows no peer's clock yet.
         let awaits_clock = clock.is_none() && self.has_deadlines() && pending.range != META;
         if awaits_clock || (pending.has_piggybacked_reads && !self.can_resolve_locally(&pending)) {
             return out.push(pending.reply(Outcome::NotLeader(None)));
@@ -173,7 +173,7 @@ impl ReplicaMux {
         pending.valid_until_ms = self.attempt_deadline_ms(&pending);
         let deadline = clock.map(|clock| clock.deadline(pending.valid_until_ms));
         if !self.is_upgraded() {
-            // Earlier versions do not support batches. The driver resubmits the rest.
+            // Releases before 0.2.0 do not support batches. The driver resubmits the rest.
             pending.payloads.truncate(1);
         }
         let attempt_id = self.outbound.next_attempt_id;
@@ -191,7 +191,7 @@ impl ReplicaMux {
                 true => TIMEOUT_MS,
                 false => UNREACHABLE_TIMEOUT_MS,
             };
-        // The current timeout extension does not account for this request's size yet.
+        // `peers.slack_ms`, the timeout extension for large values, does not account for this request yet.
         let sizes = pending.payloads.iter().map(|payload| payload.len() as u64);
         let transfer_ms = self.options.transfer_ms(sizes.sum());
         let slack_ms = self.peers.slack_ms.max(transfer_ms);
@@ -289,7 +289,7 @@ impl ReplicaMux {
         }
     }
 
-    /// Handles the leader's response to an inquiry.
+    /// Handles the leader's response to a query for a request's status.
     pub(super) fn handle_status(&mut self, now: Now, attempt_id: RequestId, status: RequestStatus) {
         let Some(pending) = self.outbound.pending.get_mut(attempt_id) else {
             return;
@@ -305,7 +305,7 @@ impl ReplicaMux {
         }
     }
 
-    /// Extends the deadline of a call in progress, up to the client's deadline.
+    /// Extends the deadline of a forwarded script that is still running, up to the client's deadline.
     fn extend_deadline(&mut self, request: RequestId) -> Option<()> {
         let until_ms = self.attempt_deadline_ms(self.outbound.pending.get(request)?);
         let pending = (self.outbound.pending.get_mut(request))

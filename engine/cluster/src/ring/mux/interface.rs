@@ -38,14 +38,15 @@ pub enum MuxInput {
         payloads: Vec<Bytes>,
         /// The number of replicas that must store the writes; never fewer than W.
         min_replicas: u8,
-        /// Whether the entries must be [reported](MuxEffect::Appended), and applied locally before the reply.
+        /// Whether pipelined reads run when these writes are applied. If so, the entries' position must be
+        /// [reported](MuxEffect::Appended), and they must be applied locally before the reply.
         has_piggybacked_reads: bool,
         /// The local monotonic time from which no leader may append the writes.
         deadline_ms: u64,
     },
-    /// A call for the driver of a remote leader, with the deadline for its effects.
+    /// A script or `WATCH` to run on a remote leader, with the deadline for appending its writes.
     Call(ForwardedRequest, u64),
-    /// The driver has run another node's [`Call`].
+    /// The driver has run a script or `WATCH` that another node forwarded (a [`Call`]).
     CallFinished {
         /// The call's local id.
         request: RequestId,
@@ -87,9 +88,9 @@ pub enum MuxEffect {
         /// The first entry.
         first: LogId,
     },
-    /// Return the exclusive ownership of a range.
+    /// Stop bypassing Raft for a single-replica range, and return its log to the replica.
     Reclaim(RangeId),
-    /// Run another node's call.
+    /// Run a script or `WATCH` that another node has forwarded.
     Call(Call),
     /// Reply to a client.
     Reply {
@@ -111,9 +112,9 @@ pub struct PeerView {
     pub other_shard_moves: usize,
     /// Extra time that peers are allowed for responses, because a large value is in transit.
     pub slack_ms: u64,
-    /// The part of `slack_ms` that followers grant to each member as leader. Omits unreachable members.
+    /// By leader, how much of `slack_ms` its followers add to their election timeout. Omits unreachable members.
     pub leader_slack_ms: SortedMap<NodeId, u64>,
-    /// The members that are not fit to lead.
+    /// The members whose health limits their eligibility for leadership.
     pub eligibility: SortedMap<NodeId, Eligibility>,
     /// The monotonic clocks of the members that report them.
     pub clocks: SortedMap<NodeId, PeerClock>,

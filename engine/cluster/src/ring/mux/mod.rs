@@ -58,7 +58,7 @@ pub struct ReplicaMux {
     options: Options,
     rng: Random,
     replicas: SortedMap<RangeId, Replica>,
-    /// The ranges that the driver owns exclusively, each with its deferred inputs.
+    /// The single-replica ranges for which the driver bypasses Raft, each with the inputs deferred until that ends.
     owned: SortedMap<RangeId, Vec<Input>>,
     /// The last destroyed incarnation of each range's replica. Incarnations up to it must never be recreated.
     destroyed: SortedMap<RangeId, LogId>,
@@ -114,7 +114,7 @@ impl ReplicaMux {
         self.outbound.set_shard(index, count.max(1));
     }
 
-    /// Sets the token that identifies this process in other nodes' deadlines.
+    /// Sets the random id of this process, by which the deadlines of forwarded requests refer to its monotonic clock.
     pub fn set_token(&mut self, token: u64) {
         self.process.token = token;
     }
@@ -398,7 +398,7 @@ impl ReplicaMux {
         self.replicas.insert(range, replica);
         out.push(MuxEffect::CreateReplica { range, me });
         if self.process.is_rolled_back {
-            // The rolled-back part of the store may have contained this same replica.
+            // The data directory was rolled back, so this replica may have existed before, and lost its entries and vote.
             self.step_range(now, range, Input::RolledBack, out);
         }
     }

@@ -42,7 +42,7 @@ impl ReplicaMux {
         }
     }
 
-    /// Handles a probe from another node's replica. The local replica responds if the sender has been removed.
+    /// Handles a membership query from another node's replica. The local replica responds if the sender has been removed.
     pub(super) fn handle_probe(
         &mut self,
         now: Now,

@@ -1,6 +1,7 @@
-//! Ranges that the driver owns exclusively: see [`Replica::grant`](crate::ring::replica::Replica::grant).
+//! Single-replica ranges for which the driver bypasses Raft ("owned" ranges): see
+//! [`Replica::grant`](crate::ring::replica::Replica::grant).
 //!
-//! Inputs for an owned range are deferred, and make the multiplexer reclaim the range from the driver.
+//! An input that needs such a range's log is deferred, and makes the multiplexer ask the driver to end the bypass.
 
 use super::{MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now};
@@ -8,7 +9,7 @@ use crate::ring::ids::{META, RangeId};
 use crate::ring::replica::{Ownership, Replica};
 
 impl ReplicaMux {
-    /// Grants the driver exclusive ownership of a range, if possible.
+    /// Lets the driver bypass Raft and write a single-replica range's log itself, if possible.
     pub fn grant(&mut self, now: Now, range: RangeId) -> Option<Ownership> {
         if range == META || self.owned.contains_key(&range) {
             return None;
@@ -18,7 +19,7 @@ impl ReplicaMux {
         Some(ownership)
     }
 
-    /// Takes back ownership of a range, and processes its deferred inputs.
+    /// Ends the Raft bypass for a range, and processes its deferred inputs.
     pub fn reclaim(
         &mut self,
         now: Now,
@@ -35,12 +36,13 @@ impl ReplicaMux {
         }
     }
 
-    /// Whether a range is under exclusive ownership.
+    /// Whether the driver currently bypasses Raft for a range.
     pub fn is_granted(&self, range: RangeId) -> bool {
         self.owned.contains_key(&range)
     }
 
-    /// Returns the input if the replica can process it now. Other inputs for an owned range are deferred or dropped.
+    /// Returns the input if the replica can process it now. While the driver bypasses Raft for the range, other inputs are
+    /// deferred or dropped.
     pub(super) fn defer_if_owned(
         &mut self,
         range: RangeId,

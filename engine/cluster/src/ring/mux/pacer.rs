@@ -32,7 +32,8 @@ const OVERLOAD_WAIT_MS: u64 = 50;
 /// The absolute floor of the rate, in millionths of the limit.
 const MIN_RATE_PPM: u64 = 10_000;
 
-/// The additive increase per interval while clients write. Twenty times this value raises the writes' p99 latency tenfold.
+/// The additive increase per interval while clients write. A step twenty times as large would raise the writes' p99 latency
+/// tenfold.
 const INCREASE_PPM: u64 = 50;
 
 /// The whole limit, in millionths.

@@ -40,7 +40,7 @@ pub enum PeerMessage {
     Probe(RangeId, Member),
     /// A client's write, forwarded to the leader of its range.
     Request(ForwardedRequest),
-    /// The response to a forwarded write or call.
+    /// The response to a forwarded write, script or `WATCH`.
     Response {
         /// The id that the requesting node assigned.
         request: RequestId,
@@ -58,25 +58,26 @@ pub enum PeerMessage {
         /// The result to return to the client.
         outcome: Outcome,
     },
-    /// The sender's memory quota per command, in bytes. Handled by the driver; needs semantics 4.
+    /// The sender's memory quota per command, in bytes. Handled by the driver; needs semantics version 4 (release 0.2.0).
     Quota(u64),
-    /// The sender's blocked clients that other nodes' clients should not overtake. Replaces the previous list. Handled by
-    /// the driver, in standalone mode.
+    /// The sender's longest-blocked client (`BLPOP` and the like) on each contended key, for fairness across nodes. Replaces
+    /// the previous list. Handled by the driver, in standalone mode.
     Waiters(Vec<OldestWaiter>),
-    /// A batch of writes or a call, forwarded to the leader. This and later variants need semantics 4.
+    /// A batch of writes, a script or a `WATCH`, forwarded to the leader. This and later variants need semantics version 4
+    /// (release 0.2.0).
     RequestInTerm {
-        /// The call, or the first write.
+        /// The script or `WATCH`, or the first write.
         forwarded: ForwardedRequest,
         /// The remaining writes of the batch.
         more_writes: Vec<Bytes>,
-        /// Whether the payload is a write or a call.
+        /// Whether the payload is a write, or a script or `WATCH`.
         kind: RequestKind,
-        /// The only term in which the request may take effect, if the sender tracks it by a receipt.
+        /// The only term in which the request may take effect, if the sender watches its own log for the outcome.
         term: Option<Term>,
     },
     /// Queries the status of requests that have had no response.
     Inquiry(Inquiry),
-    /// The response to an inquiry, for one request.
+    /// The response to an `Inquiry`: the status of one request.
     Status {
         /// The id that the requesting node assigned.
         request: RequestId,
@@ -90,37 +91,37 @@ pub enum PeerMessage {
         /// The ids of the registrations whose leases are renewed.
         renewed: Vec<u64>,
     },
-    /// A request between hosts. Its response is a `ReadResponse`.
+    /// A request between the programs that embed the engine, opaque to it. Its response is a `ReadResponse`.
     HostRequest {
         /// The id that the requesting node assigned.
         request: RequestId,
-        /// The request, in the hosts' encoding.
+        /// The request, as encoded by the embedding program.
         payload: Bytes,
     },
     /// Announces a transfer of this many bytes, which will delay heartbeats. Handled by the driver.
     LargeTransfer(u64),
-    /// Acquires or renews a hold on keys, which blocks writes to them. Handled by the driver.
+    /// Acquires or renews a key lock, which blocks writes to the keys. Handled by the driver.
     Hold {
-        /// Identifies the hold.
+        /// The id of the key lock's owner.
         owner: u64,
-        /// The hashes of the keys. An empty list releases the hold.
+        /// The hashes of the keys. An empty list releases the lock.
         keys: Vec<u64>,
     },
-    /// Like `ReadRequest`, but the receiver may retain a long reply, to be fetched in pages. Handled by the driver.
+    /// Like `ReadRequest`, but the receiver may retain a large reply, to be fetched in pages. Handled by the driver.
     PagedReadRequest(ForwardedRead),
     /// Fetches, renews or closes a paged reply. Handled by the driver.
     Pages(PageRequest),
-    /// The sender's health report. Handled by the driver. This and later variants need semantics 5.
+    /// The sender's health report. Handled by the driver. This and later variants need semantics version 5 (release 0.3.0).
     Health(Box<HealthReport>),
     /// Like `RequestInTerm`, with a deadline.
     RequestWithDeadline {
-        /// The call, or the first write.
+        /// The script or `WATCH`, or the first write.
         forwarded: ForwardedRequest,
         /// The remaining writes of the batch.
         more_writes: Vec<Bytes>,
-        /// Whether the payload is a write or a call.
+        /// Whether the payload is a write, or a script or `WATCH`.
         kind: RequestKind,
-        /// The only term in which the request may take effect, if the sender tracks it by a receipt.
+        /// The only term in which the request may take effect, if the sender watches its own log for the outcome.
         term: Option<Term>,
         /// The time from which the request must not take effect.
         deadline: Deadline,
@@ -136,7 +137,7 @@ pub enum PeerMessage {
     },
 }
 
-/// An operation on a long reply that the receiver retains for paging.
+/// An operation on a large reply that the receiver retains for paging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PageRequest {
     /// Fetches one page. The response is a `ReadResponse`.
@@ -180,7 +181,7 @@ impl PeerMessage {
         }
     }
 
-    /// The forwarded write or call in the message, if any.
+    /// The forwarded write, script or `WATCH` in the message, if any.
     pub fn forwarded(&self) -> Option<&ForwardedRequest> {
         match self {
             Self::Request(forwarded)
@@ -236,14 +237,14 @@ pub struct ForwardedRead {
     pub payload: Bytes,
 }
 
-/// A client's write or call, forwarded to the leader.
+/// A client's write, script or `WATCH`, forwarded to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardedRequest {
     /// The id that the requesting node assigned.
     pub request: RequestId,
     /// The range that holds the keys.
     pub range: RangeId,
-    /// The encoded command or call.
+    /// The encoded write, script or `WATCH`.
     pub payload: Bytes,
     /// The number of replicas that must store the write; never fewer than W.
     pub min_replicas: u8,

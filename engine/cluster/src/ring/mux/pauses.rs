@@ -30,7 +30,7 @@ impl PauseDetector {
 
     /// Returns the latest deadline that counts as expired: the current time, minus recent pauses.
     pub(crate) fn expiry_cutoff_ms(&self, now_ms: u64) -> u64 {
-        // A request may wake before the first tick does.
+        // After a pause, a request may check its deadline before the next tick has recorded the pause.
         now_ms.saturating_sub(self.recent_pauses_ms(now_ms) + self.pause_since_tick_ms(now_ms))
     }
 

@@ -1,8 +1,8 @@
 //! Resolves the outcome of forwarded requests from the local replica's log when the leader does not respond (rule 6).
 //!
-//! A tracked request is valid in one term only, and its first entry carries a receipt. Once the receipt is committed, the
-//! request's writes take effect for as long as their entries follow in that term. Once the replica applies an entry of a
-//! later term, the remaining writes never will.
+//! A tracked request is valid in one term only, and its first entry carries a receipt: the forwarding node's id and the
+//! request's. Once the receipt is committed, the request's writes take effect for as long as their entries follow in that
+//! term. Once the replica applies an entry of a later term, the remaining writes never will.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,11 +28,11 @@ pub(super) struct RequestTracker {
     last: Index,
     /// The request's last entry that is known to be committed.
     committed: Option<LogId>,
-    /// The replies to the request's applied entries. Set once the receipt is found.
+    /// The replies to the request's applied entries. Set once its first entry is found in the log.
     pub(super) replies: Option<BatchReplies>,
 }
 
-/// The progress of the search for receipts in each range's committed entries.
+/// The progress of the search for this node's request ids (receipts) in each range's committed entries.
 #[derive(Debug, Default)]
 pub(super) struct Receipts(SortedMap<RangeId, ReceiptScan>);
 
@@ -41,7 +41,7 @@ struct ReceiptScan {
     /// The entries in `(after, last]` have been scanned. A snapshot leaves a gap, and restarts the interval.
     after: Index,
     last: Index,
-    /// The unapplied entries of this node's requests, in log order, with the results from their receipts.
+    /// The unapplied entries of this node's requests, in log order, each with the script result that it carries, if any.
     found: VecDeque<(LogId, RequestId, Bytes)>,
     /// The request whose batch is being scanned, and the id that its last entry would have.
     batch: Option<(RequestId, LogId)>,
@@ -68,7 +68,7 @@ impl RequestTracker {
 }
 
 impl ReplicaMux {
-    /// Scans entries that are about to be applied for this node's receipts.
+    /// Scans entries that are about to be applied for the ids (receipts) of requests that this node forwarded.
     pub(super) fn scan_receipts(
         &mut self,
         range: RangeId,
@@ -157,8 +157,8 @@ impl ReplicaMux {
         }
     }
 
-    /// Whether applying a request locally proves that it is acknowledged. Only a leader can count more replicas than a
-    /// commit needs.
+    /// Whether a request can be acknowledged once the local replica has applied it. Not if it needs more replicas than a
+    /// commit does, since only the leader can count them.
     pub(super) fn can_resolve_locally(&self, pending: &OutboundRequest) -> bool {
         let replica = (self.replicas.get(&pending.range)).filter(|_| pending.tracker.is_some());
         replica.is_some_and(|replica| {
@@ -167,7 +167,7 @@ impl ReplicaMux {
         })
     }
 
-    /// Returns a tracked request's tracker, and its range's replica and receipt scan.
+    /// Returns a request's tracker, its range's replica, and the progress of the search in that replica's log.
     fn tracking_state<'a>(
         &'a self,
         pending: &'a OutboundRequest,

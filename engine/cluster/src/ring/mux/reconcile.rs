@@ -65,7 +65,7 @@ impl ReplicaMux {
         self.map().map_or(0, |map| map.version)
     }
 
-    /// Whether every member supports semantics 4.
+    /// Whether every member supports semantics version 4 (release 0.2.0).
     pub(super) fn is_upgraded(&self) -> bool {
         self.map().is_some_and(|map| map.semantics >= 4)
     }
@@ -157,8 +157,8 @@ impl ReplicaMux {
         INTERNAL_REQUEST_BIT | self.reconciler.last_request_id
     }
 
-    /// Proposes the initial cluster map, or a map that the meta range has lost, if this node leads that range. Also runs
-    /// periodically on ticks.
+    /// Proposes the initial cluster map, or restores a lost one, if this node leads the meta range, which stores it. Also
+    /// runs periodically on ticks.
     pub fn propose_bootstrap(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
         let initial = &self.reconciler.bootstrap_proposal;
         if self.leader_of(META) == Some(self.id)

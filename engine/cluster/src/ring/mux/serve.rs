@@ -15,28 +15,29 @@ use trilith_store::sorted::{Queue, SortedMap, SortedSet};
 const REMOTE_REQUEST_BIT: RequestId = 1 << 63;
 /// The maximum number of request ids retained per node for duplicate detection.
 const MAX_DEDUP_IDS: usize = 4096;
-/// The time for which a request stays blocked after it was reported as ended. No connection delays a message that long.
+/// The time for which a late request is ignored after its status was reported as `Ended`. No connection delays a message
+/// that long.
 const TOMBSTONE_TTL_MS: u64 = 600_000;
 
-/// Another node's request, which the driver must run and [complete](super::MuxInput::CallFinished).
+/// A script or `WATCH` from another node, which the driver must run and [complete](super::MuxInput::CallFinished).
 #[derive(Clone, Debug)]
 pub struct Call {
     /// The call's local id.
     pub request: RequestId,
     /// The locally led range on which the call runs.
     pub range: RangeId,
-    /// The call, in the drivers' encoding.
+    /// The script or `WATCH`, as encoded by the sender's driver.
     pub payload: Bytes,
-    /// Set if the calling node tracks the call by a receipt.
+    /// Set if the calling node watches its own log for the outcome.
     pub origin: Option<CallOrigin>,
 }
 
-/// The receipt and the term that the entry with a [`Call`]'s effects must have.
+/// The request id (receipt) and the term that the log entry with a [`Call`]'s writes must carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallOrigin {
-    /// The calling node, recorded in the receipt.
+    /// The calling node, recorded in the log entry.
     pub node: NodeId,
-    /// The calling node's request id, recorded in the receipt.
+    /// The calling node's request id, recorded in the log entry.
     pub request: RequestId,
     /// The only valid term. In any other, the calling node may have retried the request.
     pub term: Term,

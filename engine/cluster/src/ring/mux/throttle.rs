@@ -3,7 +3,7 @@
 //!
 //! A token bucket with one token per byte. A snapshot part is read while any tokens remain, and charged once its size is
 //! known, so reads in flight can overdraw the bucket. Entries for learners have priority over snapshot parts, and may
-//! overdraw it by one second's tokens: a snapshot is wasted unless its entries follow soon.
+//! overdraw it by one second's tokens: a snapshot is wasted unless the entries after it follow soon.
 
 use std::collections::VecDeque;
 

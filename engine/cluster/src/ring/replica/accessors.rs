@@ -63,14 +63,15 @@ impl Replica {
         self.following.leader()
     }
 
-    /// Whether strong reads need no confirmation: this leader is the sole voter, and has applied the first entry of its
+    /// Whether strong reads need no quorum check: this leader is the sole voter, and has applied the first entry of its
     /// term.
     pub fn may_read_unconfirmed(&self) -> bool {
         let has_applied_term_start = self.is_leader() && self.applied.index >= self.term_start();
         has_applied_term_start && self.is_sole_voter() && !self.state.void && !self.is_terminated
     }
 
-    /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may be acknowledged.
+    /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may include acknowledged
+    /// writes.
     pub fn is_taking_over(&self) -> bool {
         self.is_leader() && !self.is_terminated && self.applied.index + 1 < self.term_start()
     }
@@ -85,7 +86,7 @@ impl Replica {
         self.applied
     }
 
-    /// The timestamp of the last applied entry, which reads use as the current time.
+    /// The timestamp of the last applied entry.
     pub fn applied_time_ms(&self) -> u64 {
         self.applied_time_ms
     }
@@ -105,7 +106,7 @@ impl Replica {
         self.log.configuration()
     }
 
-    /// Term, vote and flags.
+    /// The hard state: term, vote, and whether the replica may have lost entries or has diverged.
     pub fn state(&self) -> HardState {
         self.state
     }

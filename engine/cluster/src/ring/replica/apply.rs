@@ -73,7 +73,7 @@ impl Replica {
         if self.log.bytes() <= self.options.uncommitted_bytes {
             upto = upto.min(self.at_risk_from.saturating_sub(1));
         }
-        // Above this size, the entries that follow a snapshot are read from the WAL instead.
+        // Keep the entries that a snapshot's recipient needs next. Above this size, they are read from the WAL instead.
         if self.log.bytes() <= self.options.unapplied_bytes {
             upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }

@@ -8,7 +8,7 @@ use crate::ring::membership::{Configuration, Member, Voters};
 use crate::ring::message::Body;
 use crate::ring::quorum::Quorum;
 
-/// The number of removal notices sent to a removed member. One that misses them all sends a probe.
+/// The number of removal notices sent to a removed member. One that misses them all asks whether it is still a member.
 const REMOVAL_NOTICE_COUNT: u32 = 5;
 
 /// The number of election timeouts for which a removed leader keeps serving its pending requests. Requests still pending
@@ -41,8 +41,8 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
-        // A change cancels a handover that is still waiting, for example on a write that a lost replica blocks: the change
-        // may be the one that replaces that replica.
+        // A change cancels a leadership transfer whose target has not been asked to campaign yet. The transfer may be
+        // waiting for a write that needs a dead replica, which this change may replace.
         let is_handing_over = self.campaigning_successor().is_some();
         // A removed leader may never learn that its change was committed, and would wait for it indefinitely.
         let busy = is_handing_over
@@ -101,7 +101,7 @@ impl Replica {
         let mut learners = current.learners.clone();
         learners.retain(|learner| !members.contains(learner));
         let voters = Voters { members, quorum };
-        // If only the order of preference changes, the quorums are the same, and joint consensus is unnecessary.
+        // If only the order of preferred leaders changes, the quorums are the same, and joint consensus is unnecessary.
         let is_joint =
             !voters.is_equivalent(&current.voters) && !self.has_mutation(Mutation::ChangeAtOnce);
         let outgoing = is_joint.then(|| current.voters.clone());
@@ -147,7 +147,7 @@ impl Replica {
         }
         let configuration = self.log.configuration().clone();
         if configuration.is_joint() {
-            // During a handover, the successor leaves the joint configuration instead.
+            // During a leadership transfer, the next leader leaves the joint configuration instead.
             if self.campaigning_successor().is_none() {
                 self.leave_joint(&configuration);
             }

@@ -1,10 +1,10 @@
 //! The range's clock, which decides expiry for every read and write (rule 11).
 //!
-//! The leader maintains the clock and reports it to the followers. It advances with the leader's monotonic clock, within
-//! the bounds set by a majority of the voters' wall clocks (`voter_clocks`). It jumps forward immediately, but steps back
-//! only through a log entry: until then it is paused, client writes wait, and the driver removes expired keys so that none
-//! reappears. Expiry times are absolute, so afterwards an expired key could not be distinguished from a new one without a
-//! mark in every record.
+//! The leader maintains the clock and reports it to the followers. It advances with the leader's monotonic clock, within the
+//! bounds set by a majority of the voters' wall clocks (`voter_clocks`). It jumps forward immediately, but steps back only
+//! through a log entry: until then it is paused, client writes wait, and the driver removes expired keys so that none
+//! reappears. Expiry times are absolute, so after the step an expired key would look live, unless every record carried a
+//! marker.
 
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{ClockPause, Now};
@@ -46,7 +46,7 @@ pub(super) fn is_ahead(time_ms: u64, reference_ms: u64) -> bool {
 }
 
 impl Replica {
-    /// Sets whether every member supports semantics 4.
+    /// Sets whether every member supports semantics version 4 (release 0.2.0).
     pub fn set_upgraded(&mut self, is_upgraded: bool) {
         self.is_upgraded = is_upgraded;
     }
@@ -81,14 +81,14 @@ impl Replica {
         self.clock.filter(|_| is_set)
     }
 
-    /// Advances a leader's clock to `now`.
+    /// On a leader, advances the range's clock to `now`.
     pub(super) fn advance_clock(&mut self, now: Now) {
         let Some(clock) = self.own_clock() else {
             return;
         };
         let before_ms = clock.time_ms.max(self.log.last_time_ms());
         let mut time_ms = clock.at(now);
-        // If the clock cannot step back, pausing it would keep every key from expiring.
+        // Clamp to the voters' clocks, unless the clock is far ahead and cannot step back: no key would expire meanwhile.
         if let Some(voters) = self.majority_time(now)
             && (self.is_clock_replicated() || !is_ahead(before_ms, voters.latest_ms))
         {
@@ -130,7 +130,7 @@ impl Replica {
         })
     }
 
-    /// Steps the clock back, if nothing has changed since the driver found no expired keys at `swept`.
+    /// Logs a backward clock step, if the log and the clock are still at `swept`, where the driver found no expired keys.
     pub(super) fn step_back(&mut self, swept: ClockPause) {
         let Some(voters) = self.majority_time(self.now) else {
             return;
@@ -148,9 +148,9 @@ impl Replica {
         self.report_clock_now();
     }
 
-    /// Resets the clock to an entry's time, if the entry about to be appended is a step back.
+    /// Resets the clock to an entry's time, if the entry about to be appended is a backward clock step.
     pub(super) fn follow_step_back(&mut self, entry: &Entry) {
-        // The timestamp alone does not identify a step back: in an idle range it may still be later than the previous
+        // The timestamp alone does not identify a backward step: in an idle range it may still be later than the previous
         // entry's.
         if is_clock_step_back(entry.payload()) {
             self.clock = Some(ClockReading::new(entry.time_ms, self.now));

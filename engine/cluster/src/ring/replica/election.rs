@@ -15,7 +15,7 @@ const FAST_RETRY_BACKOFF_TIMEOUTS: u64 = 8;
 pub(super) struct VoteTally {
     pub is_pre_vote: bool,
     pub term: Term,
-    /// The nodes that granted their vote, and whether each is flagged as possibly having lost entries (rule 9).
+    /// The nodes that granted their vote, and whether each may have lost log entries (rule 9).
     granted: SortedMap<NodeId, bool>,
 }
 
@@ -30,7 +30,7 @@ impl Replica {
         }
     }
 
-    /// Restarts the election timeout, which is shorter for nodes that placement prefers.
+    /// Restarts the election timeout, which is shorter for the range's preferred leaders.
     pub(super) fn reset_election_timer(&mut self) {
         let election_ms = self.options.election_ms;
         let rank = self.log.configuration().rank(self.me.node).unwrap_or(2) as u64;
@@ -39,7 +39,7 @@ impl Replica {
     }
 
     /// Extends the timeouts of failure detection. A leader waits `slack_ms` longer for its disk and for the nodes in
-    /// `peers`. A follower waits longer by its leader's value in `peers`.
+    /// `peers`. A follower extends its election timeout by the time that `peers` lists for its leader.
     pub fn set_slack(&mut self, slack_ms: u64, peers: &SortedMap<NodeId, u64>) {
         let Role::Leader(leadership) = &mut self.role else {
             let for_leader = self.leader().and_then(|leader| peers.get(&leader));
@@ -103,7 +103,7 @@ impl Replica {
         } else {
             self.trace(|| Event::Campaign { term });
             self.set_vote(term, Some(self.me.node));
-            // Log matching and confirmations from the previous term are invalid in this one, whichever replica wins.
+            // The match index and heartbeat round of the previous term are invalid in this one, whichever replica wins.
             self.following.begin_term();
             self.record_state();
             Body::Vote { last, handover }
@@ -175,8 +175,8 @@ impl Replica {
             // Neither respond nor adopt the term, so that the candidate cannot disrupt the leader.
             return;
         }
-        // A void (diverged) replica's log is not comparable, so it grants its vote, which counts only in a unanimous
-        // election (rule 9).
+        // A replica whose state has diverged (`void`) skips the log comparison. Its vote counts only in a unanimous election
+        // (rule 9).
         let may_win = self.state.void || last >= self.log.last();
         if is_pre_vote {
             let granted = may_win && term > self.state.term && !self.is_read_only;
@@ -297,7 +297,7 @@ impl Replica {
         let is_for_this_node = message.to.node == self.me.node && message.range == self.id;
         let is_for_me = message.to == self.me || self.has_mutation(Mutation::IgnoreIncarnation);
         if is_for_this_node && message.to.incarnation > self.me.incarnation && !is_for_me {
-            // The leader that added the newer incarnation had seen this one permanently removed.
+            // A leader has added this node to the range again, so this older replica's removal is final.
             return self.destroy();
         }
         if is_for_this_node
@@ -322,7 +322,7 @@ impl Replica {
             if is_request {
                 self.send(message.from, Body::Removed { at });
             }
-            // A leader that leaves the range sends a handover as its last message. Accept it, as campaigning is always safe.
+            // A removed leader's last message transfers its leadership. Accept it, as campaigning is always safe.
             if matches!(message.body, Body::Handover) && message.term == self.state.term {
                 self.defer_until_writable(message);
             }
@@ -415,7 +415,7 @@ impl Replica {
         }
     }
 
-    /// Returns the committed configuration that excludes this incarnation, if any.
+    /// Returns the id of the committed configuration that has removed `member`, if any.
     fn removed_at(&self, member: Member) -> Option<LogId> {
         if self.has_mutation(Mutation::IgnoreIncarnation) {
             return None;

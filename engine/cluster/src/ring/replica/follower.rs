@@ -22,7 +22,7 @@ pub(super) struct FollowerState {
     last_seen_ms: u64,
     /// The index up to which the log is known to match that of the current term's leader.
     pub matched: Index,
-    /// The confirmation round of the last append message.
+    /// The leader's newest heartbeat round, which responses echo to confirm its leadership.
     round: u64,
     /// Whether entries were appended that have not been reported to the leader yet.
     pub needs_report: bool,
@@ -30,10 +30,11 @@ pub(super) struct FollowerState {
     unreported_bytes: usize,
     /// The commit index that the leader last sent.
     pub leader_commit: Index,
-    /// Set while the replica is flagged as possibly having lost entries: a random number that a leader must echo before the
-    /// replica counts towards quorums again (rule 9).
+    /// Set while the replica may have lost log entries: a random number that a leader must echo before the replica counts
+    /// towards quorums again (rule 9).
     pub nonce: Option<u64>,
-    /// The index that must be durable before the lost-entries flag is cleared. Set once the leader has echoed the nonce.
+    /// The index that must be durable before the replica counts towards quorums again. Set once the leader has echoed the
+    /// nonce.
     pub clear_flag_at: Option<Index>,
     pub incoming: Option<IncomingSnapshot>,
 }
@@ -224,7 +225,7 @@ impl Replica {
     }
 
     /// Handles an applied state that conflicts with the leader's log (rule 10): records the lost entries, and marks the
-    /// replica void until a snapshot replaces its state.
+    /// replica unusable until a snapshot replaces its state.
     pub(super) fn mark_diverged(&mut self, last_common: LogId, from: Index) {
         let lost = self.entries_from(from);
         let entries = lost.iter().filter(|entry| entry.is_command()).count() as u64;
@@ -239,8 +240,8 @@ impl Replica {
         self.following.matched = 0;
     }
 
-    /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be
-    /// older than what this replica has reported, so it is also flagged as missing entries until it has caught up.
+    /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be older
+    /// than what this replica has reported, so it also counts towards no quorum until it has caught up.
     pub(super) fn mark_corrupt(&mut self) {
         if !self.log.configuration().writes_survive() {
             // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
@@ -261,7 +262,7 @@ impl Replica {
         self.flag_possible_loss();
     }
 
-    /// Flags this replica as possibly having lost entries (rule 9).
+    /// Records that this replica may have lost log entries, which excludes it from quorums (rule 9).
     fn flag_possible_loss(&mut self) {
         self.state.flagged = true;
         self.record_state();
@@ -301,8 +302,8 @@ impl Replica {
             && !self.disk.is_stalled
     }
 
-    /// Accounts for the entries applied after index `after`, and reports them once the leader's flow control may be waiting
-    /// for that.
+    /// Accounts for the entries applied after index `after`, and reports the applied index once they fill a message, because
+    /// the leader's flow control may be waiting for it.
     pub(super) fn report_applied(&mut self, after: Index) {
         if self.following.leader.is_none() {
             return;
@@ -323,8 +324,8 @@ impl Replica {
         }
     }
 
-    /// Handles a current leader's echo of the nonce. Once the leader's log as of the echo is durable here, no entry that
-    /// this replica ever reported to it is missing (rule 9).
+    /// Handles the leader's echo of the nonce that this replica chose after a possible loss of entries. Once the leader's
+    /// log as of the echo is durable here, no entry that this replica ever acknowledged to it is missing (rule 9).
     fn handle_nonce_echo(&mut self, echo: Option<(u64, Index)>) {
         if let (Some(expected), Some((nonce, last))) = (self.following.nonce, echo)
             && expected == nonce
@@ -379,8 +380,8 @@ impl Replica {
         }
     }
 
-    /// Forwards a probe to the leader on behalf of a sender that is not in the local configuration. If a failover can lose
-    /// entries (W + E <= N), only the leader can determine which replicas are permanently removed.
+    /// Forwards a membership query to the leader on behalf of a sender that is not in the local configuration. If a failover
+    /// can lose entries (W + E <= N), only the leader can determine which replicas are permanently removed.
     pub(super) fn forward_non_member_probe(&mut self, message: &Message) {
         let from = message.from;
         let is_non_member = self.log.configuration().member(from.node) != Some(from);

@@ -1,9 +1,10 @@
-//! The write gate: lets the leader's driver compute an entry from the state that all earlier entries have produced (rule
-//! 14).
+//! Write admission (the gate): pauses writes, so that the leader's driver can compute an entry from the state that all
+//! earlier entries have produced (rule 14).
 //!
-//! While the gate is closed, writes wait before they are appended. Once the log is applied, the driver runs its scripts and
-//! commits their effects as the next entry; the waiting writes follow. Heartbeats, reads and configuration entries pass.
-//! The gate does not outlive the leader's term, so effects are never appended at any other position.
+//! While admission is paused (the gate is closed), writes wait before they are appended. Once the log is applied, the driver
+//! runs its scripts and commits their effects as the next entry; the waiting writes follow. Heartbeats, reads and
+//! configuration entries pass. A pause does not outlive the leader's term, so effects are never appended at any other
+//! position.
 
 use bytes::Bytes;
 
@@ -12,12 +13,12 @@ use crate::ring::effect::{Input, Outcome, Rejection};
 use crate::ring::ids::{Index, RequestId};
 use trilith_redis::command::Reply;
 
-/// The maximum time that a request waits at the gate, or for the log to drain. It is then rejected, which proves to its
-/// sender that it had no effect.
+/// The maximum time that a request waits for write admission, or for the log to be applied. It is then rejected, which
+/// proves to its sender that it had no effect.
 const MAX_WAIT_MS: u64 = 1_000;
 
 pub(super) struct WriteGate {
-    /// The request that closed the gate, and the index that must be applied before it gets its reply.
+    /// The request that paused write admission, and the index that must be applied before it gets its reply.
     pub draining: Option<(RequestId, Index)>,
     /// The deferred inputs that would append an entry, in order.
     pub waiting: Vec<Input>,
@@ -63,7 +64,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Replies to the request that closed the gate, once all earlier entries are applied.
+    /// Replies to the request that paused write admission, once all earlier entries are applied.
     pub(super) fn report_drained(&mut self) {
         let (at, skips_drain) = (self.applied, self.has_mutation(Mutation::FenceUndrained));
         let is_drained = |&mut (_, last): &mut (RequestId, Index)| last <= at.index || skips_drain;
@@ -74,7 +75,7 @@ impl Replica {
         }
     }
 
-    /// Queues a request at the closed gate. `bytes` is the size of its payloads.
+    /// Queues a request while write admission is paused. `bytes` is the size of its payloads.
     pub(super) fn wait_at_gate(&mut self, request: RequestId, input: Input, bytes: usize) {
         let (now_ms, max_bytes) = (self.now.monotonic_ms, self.options.uncommitted_bytes);
         let Some(gate) = (self.gate_mut()).filter(|gate| gate.waiting_bytes <= max_bytes) else {
@@ -87,7 +88,7 @@ impl Replica {
         gate.waiting.push(input);
     }
 
-    /// Appends the effects that were computed while the gate was closed, and then the waiting writes.
+    /// Appends the script effects that were computed while write admission was paused, and then the queued writes.
     pub(super) fn commit_exclusive(
         &mut self,
         request: RequestId,
@@ -112,7 +113,7 @@ impl Replica {
         self.leadership_mut()?.gate.take()
     }
 
-    /// Processes the requests that waited at a gate. A replica that is no longer the leader rejects them as usual.
+    /// Processes the requests that waited for write admission. A replica that is no longer the leader rejects them as usual.
     pub(super) fn release_waiters(&mut self, gate: WriteGate) {
         if let Some((request, _)) = gate.draining {
             self.reply(request, Outcome::Rejected(Rejection::Busy));

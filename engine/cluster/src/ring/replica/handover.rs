@@ -43,7 +43,7 @@ impl Leadership {
 }
 
 impl Replica {
-    /// Updates the leader's list of followers that are not [fit](Eligibility::Fit).
+    /// Updates each follower's eligibility for leadership. Those missing from `by_node` are [eligible](Eligibility::Fit).
     pub fn set_eligibility(&mut self, by_node: &SortedMap<NodeId, Eligibility>) {
         if let Role::Leader(leadership) = &mut self.role {
             for follower in leadership.followers.values_mut() {
@@ -130,7 +130,7 @@ impl Replica {
 
     /// Campaigns at the leader's request.
     pub(super) fn handle_handover(&mut self, from: Member) {
-        // Earlier versions cannot decode this response, and would accept no writes until the handover times out.
+        // Releases before 0.2.0 cannot decode this response, and would accept no writes until the handover times out.
         if (self.is_stopping || self.disk.is_stalled) && self.is_upgraded {
             return self.send(from, Body::HandoverDeclined);
         }
@@ -185,7 +185,7 @@ impl Replica {
             .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
     }
 
-    /// Whether a follower is reachable, fit to lead and writable, has lost no entries, and has a clock close to the
+    /// Whether a follower is reachable, healthy and writable, cannot have lost entries, and has a clock close to the
     /// members' median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
@@ -210,7 +210,8 @@ impl Replica {
         skewed.map(|follower| follower.member.node).collect()
     }
 
-    /// Once a second, hands over leadership to the preferred leader, or away from a skewed clock.
+    /// Once a second, transfers leadership to the preferred leader or, if this node's clock is skewed, to any eligible
+    /// voter.
     pub(super) fn check_leader_placement(&mut self) {
         let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.max_skew_ms);
         let last = self.log.last().index;

@@ -50,7 +50,7 @@ pub(super) struct FollowerProgress {
     pub member: Member,
     /// The index up to which the follower has durably stored the leader's log.
     pub stored: Index,
-    /// The newest confirmation round when `stored` was reported. Responses to later rounds must not report a lower index.
+    /// The leader's heartbeat round when `stored` was reported. Responses to later rounds must not report a lower index.
     pub stored_round: u64,
     /// The index of the next entry to send.
     pub next: Index,
@@ -76,19 +76,19 @@ pub(super) struct FollowerProgress {
     pub slack_ms: u64,
     /// The time of the follower's last message from a newer term, which this leader cannot persist.
     pub newer_term_seen_ms: Option<u64>,
-    /// The newest confirmation round that the follower has acknowledged.
+    /// The newest heartbeat round that the follower has acknowledged.
     pub round: u64,
     pub applied: Index,
-    /// Set while the follower is flagged as possibly having lost entries (rule 9).
+    /// Set while the follower may have lost log entries: the number that the leader must echo to it (rule 9).
     pub nonce: Option<u64>,
     /// Whether the follower's store currently rejects writes.
     pub is_read_only: bool,
     /// Whether the follower has declined a handover in this term.
     pub has_declined: bool,
     pub eligibility: Eligibility,
-    /// The newest confirmation round in which the follower reported that it may have lost entries.
+    /// The newest heartbeat round in which the follower reported that it may have lost log entries.
     pub flagged_round: u64,
-    /// The last nonce that was echoed, and the log's last index at that time.
+    /// The last `nonce` that was echoed to the follower, and the log's last index at that time.
     pub nonce_echo: Option<(u64, Index)>,
     /// The follower's wall clock minus the leader's.
     pub skew_ms: i64,
@@ -106,7 +106,7 @@ pub(super) enum ReplicationMode {
 }
 
 impl Leadership {
-    /// The progress of exactly this incarnation.
+    /// The progress of `member`; `None` if the follower on its node is another incarnation.
     pub(super) fn progress(&self, member: Member) -> Option<&FollowerProgress> {
         let follower = self.followers.get(&member.node);
         follower.filter(|follower| follower.member == member)
@@ -145,7 +145,7 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether the follower has lost no entries and is not read-only, so that new entries can count as stored on it.
+    /// Whether the follower cannot have lost entries and is not read-only, so that new entries can count as stored on it.
     pub(super) fn can_acknowledge(&self) -> bool {
         self.nonce.is_none() && !self.is_read_only
     }
@@ -161,8 +161,8 @@ impl Replica {
         let last = self.log.last();
         let term = self.state.term;
         if self.state.flagged {
-            // Clear the lost-entries flag: this replica has the most up-to-date log of all voters. Entries that no replica
-            // has are lost, and are reported.
+            // This replica may have lost entries, but it has the most up-to-date log of all voters, so it counts again.
+            // Entries that no replica has are lost, and are reported.
             self.state.flagged = false;
             self.record_state();
         }
@@ -194,7 +194,7 @@ impl Replica {
         }));
         self.discard_parts();
         self.following = super::FollowerState::new(None);
-        // Without clock reports from the intervening leaders, this replica's reading is stale.
+        // Unless leaders replicate the range's clock, the local value dates from an earlier leadership, and is stale.
         self.clock = self.clock.filter(|_| self.is_clock_replicated());
         self.update_followers();
         self.update_majority_time();

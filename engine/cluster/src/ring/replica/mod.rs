@@ -1,10 +1,10 @@
 //! One replica of a range: the replication protocol as a state machine without I/O.
 //!
 //! A replica is a follower, a candidate or the leader. Each file covers one concern: `election`, `follower`, `leadership`,
-//! `replication` and `catch_up` (the leader's side), `writes`, `gate`, `reads`, `snapshots` and `incoming`, `change`,
-//! `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` grants the driver exclusive ownership
-//! of a range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants`
-//! checks the whole state in tests and the simulator.
+//! `replication` and `catch_up` (the leader's side), `writes`, `gate` (write admission), `reads`, `snapshots` and
+//! `incoming`, `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` lets the driver
+//! bypass Raft for a range with a single replica. `assertions` guards the commit index and the vote in every build, and
+//! `invariants` checks the whole state in tests and the simulator.
 //!
 //! Each step buffers log records. [`Replica::flush`] emits them after a batch of inputs, so that many writes share one
 //! append and one message to each follower.
@@ -81,7 +81,7 @@ pub struct RecoveredReplica {
     pub range: RangeId,
     /// The replica's node and incarnation.
     pub me: Member,
-    /// Term, vote and flags.
+    /// The hard state: term, vote, and whether the replica may have lost entries or has diverged.
     pub state: HardState,
     /// The known configurations, oldest first: the newest at or before `applied`, and those in `entries`.
     pub configurations: Vec<(Index, Configuration)>,
@@ -111,11 +111,11 @@ pub struct Replica {
     options: Options,
     rng: Random,
     now: Now,
-    /// The range's clock: maintained locally by a leader, and otherwise as the leader last reported it.
+    /// The clock for key expiry: maintained locally by a leader, and otherwise as the leader last reported it.
     clock: Option<ClockReading>,
-    /// Whether every member supports semantics 4.
+    /// Whether every member supports semantics version 4 (release 0.2.0).
     is_upgraded: bool,
-    /// Extra time allowed for the leader, or for a leader's own disk, while a large value is in transit.
+    /// Timeout extension while a large value is in transit: of a follower's election timeout, or a leader's append timeout.
     slack_ms: u64,
 
     state: HardState,
@@ -152,7 +152,7 @@ pub struct Replica {
     was_paused: bool,
     /// The earliest time of the next fast retry after a split vote.
     next_fast_retry_ms: u64,
-    /// A handover message or vote request that waits until a test write to the log is durable.
+    /// A leadership transfer or vote request that waits until a test write to the log is durable.
     deferred_message: Option<Message>,
     reads: ClientReads,
     scrubs: ScrubState,

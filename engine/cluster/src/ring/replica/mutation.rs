@@ -15,7 +15,7 @@ pub enum Mutation {
     ReadUnconfirmed,
     /// Rule 6: a leader that steps down reports its pending writes as rejected.
     CallItNotWritten,
-    /// Rule 6: a node ignores the receipts of its forwarded requests, and retries them.
+    /// Rule 6: a node retries its forwarded requests although their ids (receipts) appear in the log.
     IgnoreReceipts,
     /// Rule 7: a leader does not step down when it loses its quorum.
     NeverStepDown,
@@ -39,7 +39,7 @@ pub enum Mutation {
     RunAhead,
     /// Rule 13: a snapshot is merged into the existing state.
     MergeSnapshot,
-    /// Rule 14: scripts run before the entries that precede the write gate are applied.
+    /// Rule 14: scripts run as soon as write admission is paused, before the earlier entries are applied.
     FenceUndrained,
     /// Rule 16: a node whose disk has stalled keeps leading.
     IgnoreStall,
@@ -49,9 +49,9 @@ pub enum Mutation {
     AppendLate,
     /// Rule 17: the writes of a client that disconnected during an outage are executed.
     IgnoreHangUp,
-    /// Rule 18: witnesses admit copied and rolled-back data directories.
+    /// Rule 18: members accept peers with copied and rolled-back data directories.
     AdmitCopies,
-    /// Rule 19: a new node counts as ready while its predecessor has the votes.
+    /// Rule 19: a new node counts as ready while the member that it replaces is still a voter.
     ReadyBeforeVoting,
     /// Rule 19: a dead member is replaced while another one is missing.
     ReplaceRashly,

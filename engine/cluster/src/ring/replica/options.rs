@@ -2,8 +2,8 @@
 
 use super::Mutation;
 
-/// A message gets one extra heartbeat interval to be stored per this many bytes. Retransmitting a large entry that is still
-/// in transit would only delay it further.
+/// A message's retransmission timeout grows by one heartbeat interval per this many bytes. Retransmitting a large entry that
+/// is still in transit would only delay it further.
 pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
 
 /// A replica's timeouts and limits. All members of a range should use the same values.
@@ -12,8 +12,9 @@ pub struct Options {
     /// A leader's heartbeat interval. All leaders on a node send their heartbeats at the same time, so that they share
     /// packets.
     pub heartbeat_ms: u64,
-    /// The election timeout. A follower without a leader campaigns after a random time between this and twice this. A
-    /// leader steps down after this long without a quorum.
+    /// The election timeout. A follower without a leader campaigns after a random time between this and twice this, plus a
+    /// quarter of this for each voter that is preferred to it as leader. A leader steps down after this long without a
+    /// quorum.
     pub election_ms: u64,
     /// A leader steps down if its own append is not durable within this time.
     pub append_timeout_ms: u64,
@@ -26,10 +27,10 @@ pub struct Options {
     /// The maximum size of the committed entries that a follower has been sent but has not applied. The same amount is
     /// retained in memory for a follower that is receiving a snapshot.
     pub unapplied_bytes: usize,
-    /// The size of the records that one scrub compares.
+    /// The size of the records that one scrub (consistency check) compares across replicas.
     pub scrub_bytes: u64,
-    /// Whether commits are announced to followers immediately, because they serve clients. Needs semantics 4 on every
-    /// member.
+    /// Whether commits are announced to followers immediately, because they serve clients. Needs semantics version 4
+    /// (release 0.2.0) on every member.
     pub announces_commits: bool,
     /// The maximum size of the entries in one message.
     pub message_bytes: usize,

@@ -58,7 +58,7 @@ impl Replica {
         self.records.push(record);
     }
 
-    /// Logs the current term, vote and flags.
+    /// Logs the current hard state, with an fsync.
     pub(super) fn record_state(&mut self) {
         self.must_sync = true;
         self.record(Record::HardState(self.state));

@@ -1,4 +1,4 @@
-//! Exclusive ownership of a range with a single replica: the fast path for writes.
+//! The fast path for writes to a range with a single replica: the driver bypasses Raft, and is said to own the range.
 //!
 //! With a single replica, an entry is committed as soon as it is durable. The driver may therefore take ownership of an
 //! idle range, and log and apply entries itself, using the next index, the current term, and the range's clock and random
@@ -12,7 +12,7 @@ use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::LogId;
 use trilith_store::random::Random;
 
-/// Exclusive ownership of a range: the state needed to continue its log.
+/// The state that the driver needs to append to a single-replica range's log itself, bypassing Raft.
 #[derive(Clone, Debug)]
 pub struct Ownership {
     last: LogId,
@@ -60,8 +60,9 @@ impl Ownership {
 }
 
 impl Replica {
-    /// Grants exclusive ownership if the replica is the only member and is idle. Until the ownership is
-    /// [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the storage's state.
+    /// Lets the driver bypass Raft and write the log itself, if the replica is the only member and is idle. Until the
+    /// ownership is [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the
+    /// storage's state.
     pub fn grant(&mut self, now: Now) -> Option<Ownership> {
         self.with_checks(|replica| replica.try_grant(now))
     }
@@ -76,7 +77,7 @@ impl Replica {
         let is_stable =
             leadership.handover.is_none() && leadership.change.is_none() && !self.is_read_only;
         let last = self.log.last();
-        // The owner's writes would bypass a closed write gate.
+        // Write admission must not be paused: the driver's direct writes would bypass it.
         let is_idle = self.records.is_empty()
             && leadership.gate.is_none()
             && self.undecided.is_empty()
@@ -92,7 +93,7 @@ impl Replica {
         })
     }
 
-    /// Takes back the ownership. All of its entries must have been applied.
+    /// Ends the Raft bypass. All entries that the driver has logged must have been applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
         self.with_checks(|replica| replica.continue_after(ownership));
     }

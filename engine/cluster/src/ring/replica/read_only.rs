@@ -63,8 +63,8 @@ impl Replica {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.newer_term_seen_ms >= Some(since_ms))
         };
-        // Being available is not enough: a follower with a stalled disk still accepts entries, and one with a full disk
-        // may not have reported that yet.
+        // `is_available` is not enough: a follower with a stalled disk still accepts entries, and one with a full disk may
+        // not have reported that yet.
         let can_store_vote = |member: Member| {
             leadership.followers.get(&member.node).is_some_and(|peer| {
                 peer.eligibility != Eligibility::Unwritable
@@ -131,8 +131,9 @@ impl Replica {
         self.is_read_only_leader() && !message.body.is_from_leader()
     }
 
-    /// Records that a follower has moved to a newer term. It will not return, but its vote counts towards electing a
-    /// successor. Otherwise a range whose followers have free space again would keep this leader, and accept no writes.
+    /// Records that a follower has moved to a newer term. It will not follow this leader again, but its vote counts towards
+    /// electing a successor. Otherwise a range whose followers have free space again would keep this leader, and accept no
+    /// writes.
     pub(super) fn record_newer_term(&mut self, message: &Message) {
         let now_ms = self.now.monotonic_ms;
         if let Body::Report(report) = &message.body
@@ -158,8 +159,8 @@ impl Replica {
         &entries[..entries.iter().take_while(is_present).count()]
     }
 
-    /// Sends a message in a term that cannot currently be persisted. Only read index requests, and reports stripped of
-    /// their acknowledgements, are sent; the latter stop the leader from sending entries. All other messages are dropped.
+    /// Sends a message in a term that cannot currently be persisted. Only read index requests, and append responses stripped
+    /// of their acknowledgements, are sent; the latter stop the leader from sending entries. All other messages are dropped.
     pub(super) fn send_unpersisted(&mut self, mut message: Message) {
         match &mut message.body {
             Body::Report(report) => {

@@ -33,12 +33,12 @@ struct ReadBatch {
     since_ms: u64,
 }
 
-/// The leader's confirmation rounds, and the reads that wait for them.
+/// The heartbeat rounds that confirm leadership (ReadIndex), and the reads that wait for them.
 #[derive(Default)]
 pub(super) struct ReadRounds {
-    /// The newest round that has been started.
+    /// The sequence number of the newest heartbeat round.
     newest: u64,
-    /// Whether a read waits for a round that has not started.
+    /// Whether a read waits for a heartbeat round that has not started.
     needs_round: bool,
     pending: VecDeque<PendingRead>,
 }
@@ -144,7 +144,7 @@ impl ReadRounds {
         replicas.collect()
     }
 
-    /// Whether the reads are in order, each with a committed index and a round that has begun or is due.
+    /// Whether the reads are in order, each with a committed index and a heartbeat round that has begun or is due.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn is_consistent(&self, commit: Index) -> bool {
         let max_round = self.newest + u64::from(self.needs_round);
@@ -157,13 +157,13 @@ impl ReadRounds {
         !self.pending.is_empty()
     }
 
-    /// Starts a round, which covers all waiting reads. Every heartbeat starts one.
+    /// Starts a heartbeat round, whose responses confirm leadership for all waiting reads. Every heartbeat starts one.
     pub(super) fn begin(&mut self) {
         self.needs_round = false;
         self.newest += 1;
     }
 
-    /// Whether reads still wait for a round that has begun.
+    /// Whether reads still wait for responses to a heartbeat round that has begun.
     fn is_in_progress(&self) -> bool {
         matches!(self.pending.front(), Some(read) if read.round <= self.newest)
     }
@@ -181,7 +181,7 @@ impl Replica {
         }
     }
 
-    /// Whether a read at this level is weak.
+    /// Whether a read at this level is served from local state, without a read index.
     pub fn may_be_stale(&self, level: ReadLevel) -> bool {
         match level {
             ReadLevel::Weak => true,
@@ -273,7 +273,7 @@ impl Replica {
         }
     }
 
-    /// Grants a read immediately if it needs no confirmation round, and otherwise queues it for the next round.
+    /// Grants a read immediately if a quorum already confirms the leadership, or queues it for the next heartbeat round.
     fn start_read(&mut self, requester: Requester, confirmer: Option<Member>, min_replicas: u8) {
         let Role::Leader(leadership) = &self.role else {
             return;
@@ -295,7 +295,8 @@ impl Replica {
         }
     }
 
-    /// Starts a round for the waiting reads, unless one is in progress. That round started too early to cover them.
+    /// Starts a heartbeat round for the waiting reads. Does nothing while one is in progress: that one started before they
+    /// arrived, so they need the next.
     pub(super) fn begin_round(&mut self) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
@@ -313,8 +314,8 @@ impl Replica {
     }
 
     /// If one follower's response would confirm all waiting reads, returns the follower that has acknowledged the newest
-    /// round. If it does not respond, the next regular heartbeat goes to all. Requires `announces_commits`, or the other
-    /// followers would learn of commits late.
+    /// heartbeat round. If it does not respond, the next regular heartbeat goes to all. Requires `announces_commits`, or the
+    /// other followers would learn of commits late.
     fn sole_confirmer(&self) -> Option<NodeId> {
         let leadership = self.leadership()?;
         if !self.options.announces_commits || leadership.next_heartbeat_ms <= self.now.monotonic_ms
@@ -430,7 +431,8 @@ impl Replica {
         }
     }
 
-    /// Advances the log's time, for a read that cannot determine whether a key has expired (rule 11).
+    /// Appends a no-op with the current timestamp, unless an uncommitted entry has it already, for a read that cannot
+    /// determine whether a key has expired (rule 11).
     pub(super) fn advance_log_time(&mut self, request: RequestId) {
         let time_ms = self.entry_time_ms();
         if !self.is_leader() {

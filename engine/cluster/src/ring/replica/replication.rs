@@ -110,7 +110,7 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        // Reads start extra rounds, which must not advance the timeouts that are counted in heartbeats.
+        // Reads trigger extra heartbeats, which must not advance the timeouts that are counted in heartbeats.
         let is_regular = leadership.next_heartbeat_ms <= self.now.monotonic_ms;
         leadership.next_heartbeat_ms = next_ms;
         leadership.read_rounds.begin();
@@ -239,7 +239,8 @@ impl Replica {
         };
         follower.last_sent_ms = self.now.monotonic_ms;
         follower.sent_commit = self.commit;
-        // The echo of a nonce carries the log's last index at a time after the nonce was generated.
+        // A follower that may have lost entries sends a nonce. Echo it with the last index as of its first echo: the
+        // follower counts again once it has stored that much.
         let nonce = follower.nonce.map(|nonce| match follower.nonce_echo {
             Some((echoed, last)) if echoed == nonce => (nonce, last),
             _ => {
@@ -275,7 +276,7 @@ impl Replica {
         }
         let was_flagged = follower.nonce.is_some();
         if was_flagged && report.nonce.is_none() && report.round <= follower.flagged_round {
-            // Ignore a delayed report from before the follower lost entries. It may claim entries that are now gone.
+            // Ignore a delayed response from before the follower lost entries. It may claim entries that are now gone.
             return;
         }
         if report.nonce.is_some() {
@@ -311,7 +312,7 @@ impl Replica {
         self.drive_handover();
     }
 
-    /// Switches from probing to streaming, or from a snapshot to probing, once a report shows enough progress.
+    /// Switches from probing to streaming, or from a snapshot to probing, once a follower's response shows enough progress.
     fn update_replication_mode(&mut self, node: NodeId) {
         let commit = self.commit;
         let Some(follower) = self.follower_mut(node) else {

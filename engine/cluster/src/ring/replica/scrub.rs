@@ -70,7 +70,7 @@ impl Replica {
         }
     }
 
-    /// Returns the next span of keys to compare, and the message that requests its digest. Earlier versions compare the
+    /// Returns the next span of keys to compare, and the message that requests its digest. Releases before 0.2.0 compare the
     /// whole range.
     fn next_span(&self, at: Index) -> (ScrubSpan, Body) {
         if !self.is_upgraded {
@@ -86,7 +86,7 @@ impl Replica {
     pub(super) fn handle_scrub_request(&mut self, index: Index, span: ScrubSpan) {
         if !self.is_leader() && !self.state.void && index > self.applying {
             let term = self.state.term;
-            // The next leader continues from here.
+            // If this replica becomes leader, its scrubs continue from this key.
             self.scrubs.from = span.from.clone();
             self.scrubs.requested = Some((LogId { term, index }, span));
         }
@@ -194,7 +194,7 @@ impl Replica {
             self.step_down("its state differs from the others'");
             self.mark_corrupt();
         } else {
-            // Entries that only this replica has stored have yet to reach the others.
+            // Transfer leadership normally, so that entries that only this replica has stored reach the successor first.
             self.hand_over(None);
         }
     }

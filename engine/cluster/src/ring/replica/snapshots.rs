@@ -120,7 +120,8 @@ impl Replica {
         self.trace(|| Event::SnapshotStarted { to, at });
     }
 
-    /// Requests a read of the next part, if the window is not full. Earlier versions drop parts that arrive out of order.
+    /// Requests a read of the next part, if the window is not full. Releases before 0.2.0 drop parts that arrive out of
+    /// order, so their window is one part.
     fn read_next_part(&mut self, id: u64) {
         let window = match self.is_upgraded {
             true => MAX_INFLIGHT_PARTS,

@@ -1,7 +1,7 @@
 //! The leader's samples of the voters' wall clocks, and its reports of the range's clock to them (rule 11).
 //!
-//! A follower's report carries its wall clock. The report was written after its confirmation round began and before it
-//! arrived, so it yields an interval. A slow network only widens the interval, and never looks like a clock step.
+//! A follower's append response (report) carries its wall clock. It was written after its heartbeat round began and before
+//! it arrived, so it yields an interval. A slow network only widens the interval, and never looks like a clock step.
 
 use super::clock::{ClockReading, MAX_CLOCK_SKEW_MS, is_ahead};
 use super::{Mutation, Replica, Role};
@@ -82,7 +82,7 @@ impl VoterClocks {
 /// The leader's view of one follower's clock.
 #[derive(Default)]
 pub(super) struct FollowerClock {
-    /// The confirmation round whose response will be the next sample, and the time at which that round began.
+    /// The heartbeat round whose response will be the next clock sample, and the time at which that round began.
     probe: Option<(u64, u64)>,
     sample: Option<Sample>,
     next_report_ms: u64,
@@ -195,8 +195,8 @@ impl Replica {
         self.update_majority_time();
     }
 
-    /// Requests a clock sample from a follower and reports the range's clock to it, if either is due. Called when a round
-    /// begins.
+    /// Requests a clock sample from a follower and reports the range's clock to it, if either is due. Called when a
+    /// heartbeat round begins.
     pub(super) fn exchange_clocks(&mut self, node: NodeId, round: u64) {
         let (now_ms, sample_interval_ms) = (self.now.monotonic_ms, self.options.heartbeat_ms / 2);
         let Some(follower) = self.follower_mut(node) else {
@@ -211,7 +211,7 @@ impl Replica {
         }
     }
 
-    /// Samples a follower's clock, if the report is the response to the probe.
+    /// Samples a follower's clock, if `report` responds to the heartbeat that requested a sample, or to a later one.
     pub(super) fn sample_clock(&mut self, node: NodeId, report: &FollowerReport) {
         let received_ms = self.now.monotonic_ms;
         let Some(clock) = self.follower_mut(node).map(|follower| &mut follower.clock) else {
@@ -228,7 +228,7 @@ impl Replica {
         self.update_majority_time();
         // A follower that has just started uses its own clock until it receives the range's.
         let is_skewed = report.wall_ms.abs_diff(self.entry_time_ms()) > MAX_CLOCK_SKEW_MS;
-        // A follower that was delayed has treated stale clock reports as current.
+        // A follower that responds late may also have received the range's time late, so its copy lags.
         let is_late = received_ms > sent_ms + self.options.heartbeat_ms;
         if is_skewed || is_late {
             self.report_clock(node);

@@ -3,7 +3,7 @@
 //! A disk may be full before any write has failed. A replica that enters a term which it cannot persist stops following the
 //! old leader, and cannot vote in the new term. A few such replicas leave a range without a leader until space is freed,
 //! although its data is readable. So while there is a leader, the successor and the voters first rewrite their unchanged
-//! hard state. An election without a leader has nothing to lose, and is not delayed.
+//! hard state. If there is no leader to lose, the election is not delayed.
 
 use super::Replica;
 use crate::ring::effect::Record;

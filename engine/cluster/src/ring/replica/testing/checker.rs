@@ -107,7 +107,7 @@ pub(in crate::ring::replica) struct Checker {
     acknowledged: BTreeMap<LogId, WriteId>,
     /// The highest index that an acknowledged write or a strong read has exposed.
     min_read_index: Index,
-    /// Entries of earlier terms may be gone, after an election by replicas that may have lost entries.
+    /// The term of the last election by replicas that may have lost entries. Entries of earlier terms may be gone.
     min_checked_term: Term,
 }
 
@@ -297,7 +297,7 @@ impl Checker {
         }
     }
 
-    /// Handles an election by flagged replicas, which may have lost entries after the new leader's last one.
+    /// Handles an election by replicas that may have lost log entries. Committed entries that the new leader lacks are gone.
     pub(super) fn on_flagged_election(&mut self, term: Term, shadow: &ShadowLog) {
         self.min_checked_term = term;
         let common_prefix = self.committed.iter().take_while(|committed| {
@@ -308,7 +308,7 @@ impl Checker {
         self.committed.truncate(len);
         self.min_read_index = self.min_read_index.min(len as u64);
         self.acknowledged.retain(|at, _| at.index <= len as u64);
-        // An entry that a lost entry had overwritten may now be committed after all.
+        // A write that was rejected as overwritten may be committed after all, if the overwriting entry is lost.
         self.rejected
             .retain(|write| !self.writes.contains_key(write));
     }

@@ -57,7 +57,7 @@ pub(in crate::ring::replica) struct Cluster {
     pub(super) is_tracing: bool,
     /// Whether disks serve optional log reads too, and not only those required after a snapshot.
     pub(super) retains_log: bool,
-    /// Whether replicas use the messages of semantics 4.
+    /// Whether replicas use the messages of semantics version 4 (release 0.2.0).
     pub(super) is_upgraded: bool,
     /// Violations that the replicas' own invariant checks have reported since the last step.
     broken_invariants: Violations,

@@ -88,7 +88,7 @@ fn random_walks_detect_every_mutation() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
-/// Lets a node win an election whose first entry reaches no other node: votes are delivered, and entries are not.
+/// Lets a node win an election without replicating its term's first entry: votes are delivered, and entries are not.
 fn elect_without_replication(cluster: &mut Cluster, node: u64) {
     for _ in 0..500 {
         cluster.tick(node, 10);

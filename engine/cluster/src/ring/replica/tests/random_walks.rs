@@ -57,7 +57,7 @@ fn walks_with_full_disks_converge() {
             let mut walk = RandomWalk::new(nwr, seed);
             walk.faults.disk_full = 30;
             // Few entries are committed here, so a configuration may be lost. The replicas that it added would remain,
-            // because only a whole node removes such orphans.
+            // because the multiplexer, which removes such orphans, is not part of this harness.
             walk.faults.config_change = 0;
             assert_walk_passes(walk);
             // If acknowledged writes may be lost, the guarantees for membership changes do not hold either.

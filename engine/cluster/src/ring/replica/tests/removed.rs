@@ -1,4 +1,4 @@
-//! Probes, by which a replica discovers that it was removed while it was offline.
+//! Membership queries (probes), by which a replica discovers that it was removed while it was offline.
 
 use super::*;
 use crate::ring::effect::{Effect, Input, Now};
@@ -27,7 +27,7 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
     assert_eq!(cluster.deliver(is_forwarded), 1);
 }
 
-/// Voters normally discover their removal by campaigning, which a void (diverged) voter cannot do.
+/// Voters normally discover their removal by campaigning, which a voter whose state has diverged cannot do.
 #[test]
 fn a_voter_that_has_lost_its_state_probes() {
     let cluster = cluster((3, 1, 1), 3, None);
