@@ -15,7 +15,7 @@ const { WASI } = await import('node:wasi');
 
 const [module, ...args] = process.argv.slice(2);
 if (module === undefined) {
-  console.error('usage: node wasi-runner.mjs MODULE.wasm [ARGUMENT...]');
+  console.error('usage: node wasi.mjs MODULE.wasm [ARGUMENT...]');
   process.exit(2);
 }
 

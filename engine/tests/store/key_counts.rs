@@ -222,8 +222,8 @@ fn jittering_deadlines_keep_the_expiry_index_small() {
     }
 }
 
-/// Replay uses blind writes, so it indexes deadlines differently. Logged effects rely on the expired keys having been
-/// removed.
+/// WAL replay must delete the same expired keys as the original run, because later records assume that they are gone. It
+/// builds a different expiry index, since it writes without reading.
 #[test]
 fn replay_repeats_the_removal_of_expired_keys() {
     let runtime = TestRuntime::new(1);

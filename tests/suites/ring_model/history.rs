@@ -31,7 +31,7 @@ fn write_index(value: u8) -> usize {
     usize::from(value) - 1
 }
 
-/// The index of the operation for a read's number.
+/// The position of read `number` in the history.
 fn read_index(number: u8) -> usize {
     WRITES + usize::from(number)
 }

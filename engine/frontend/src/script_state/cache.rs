@@ -18,8 +18,8 @@ const SCRIPT_OVERHEAD_BYTES: usize = 256;
 /// Longer scripts are hashed and compiled on another thread.
 const MAX_INLINE_BYTES: usize = 64 << 10;
 
-/// The command that first cached a script, in eviction order: programs that generate a new script for every EVAL must not
-/// evict scripts that others have loaded.
+/// How a script entered the cache. Scripts from EVAL are evicted first, so that a client that generates a script per request
+/// does not evict those from SCRIPT LOAD.
 #[derive(Clone, Copy, Debug)]
 pub enum CacheOrigin {
     /// EVAL.

@@ -136,7 +136,8 @@ impl Clients {
     }
 
     /// Call once a second. Closes connections that have sent no request for `idle_timeout_s`, or have read none of their
-    /// output for `write_timeout_s`. 0 disables a timeout.
+    /// output for `write_timeout_s`, and enforces the output and memory limits. 0 disables a timeout. Blocked and streaming
+    /// clients are never idle.
     pub fn tick(&self, now_s: u64, idle_timeout_s: u64, write_timeout_s: u64) {
         self.now_s.store(now_s, Relaxed);
         for entry in self.entries.lock().values() {

@@ -240,7 +240,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         }
     }
 
-    /// Whether there is at least enough space to commit the meta blob.
+    /// Probes for free space by committing the manifest, using the reserve if necessary. Only a full disk returns false.
     pub(super) async fn has_space_for_manifest(&self) -> bool {
         let manifest = self.tree.edit_manifest().await;
         let committed = self.commit_using_reserve(manifest.encode()).await;

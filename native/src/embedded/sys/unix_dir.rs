@@ -96,8 +96,8 @@ impl OpenDir {
     }
 }
 
-/// Whether the `stat` of a path certainly shows no file, or one other than `open`, whose inode number cannot be reused.
-/// Other errors, such as a revoked permission, prove nothing.
+/// Whether a path was deleted or replaced since `open` was opened from it. The inode number of an open file cannot be reused.
+/// Other errors of `stat`, such as a revoked permission, prove nothing.
 fn is_different_file(open: &File, stat: rustix::io::Result<Stat>) -> bool {
     match (fs::fstat(open), stat) {
         (Ok(open), Ok(stat)) => (open.st_dev, open.st_ino) != (stat.st_dev, stat.st_ino),

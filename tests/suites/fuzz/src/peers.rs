@@ -103,7 +103,7 @@ impl Pages for PageQueue {
     }
 }
 
-/// Decodes a reply and the pages of its long parts, and encodes them for a client in RESP2 and RESP3.
+/// Decodes a reply and the pages of its streamed elements, and encodes them for a client in RESP2 and RESP3.
 pub(crate) fn decode_paged_reply(data: &[u8]) -> bool {
     let Some((reply, pages)) = round_trip::<(Reply, Vec<Vec<Reply>>)>(data) else {
         return false;

@@ -72,7 +72,7 @@ impl Owner {
     /// Takes the database over. Once this returns, the previous owner writes nothing more.
     pub(super) async fn claim(&self) -> Result<(), Failure> {
         let (previous, lease_start) = match self.replace_token(true).await {
-            // A full store must still open, and a deletion needs no space.
+            // Over quota: delete the previous owner's token instead of replacing it, so that a full store still opens.
             Err(Failure::Quota) => self.replace_token(false).await?,
             replaced => replaced?,
         };

@@ -13,8 +13,8 @@ pub(super) struct UnfinalisedFile {
 }
 
 impl<S: Storage> Appender<S> {
-    /// Closes the current file, possibly after an error: truncates any incomplete write, and records a gap from `gap_s`. An
-    /// unlisted file is removed instead.
+    /// Closes the current file, possibly after an error: truncates any incomplete write, and records a gap from `gap_s`. A
+    /// file that is not in the manifest yet is removed instead.
     pub async fn close(&mut self, gap_s: u64) {
         let Some(current) = self.current.take() else {
             return;

@@ -63,7 +63,7 @@ impl ReplyStream {
         Ok(())
     }
 
-    /// Writes a reply, or only its header if it has long parts.
+    /// Writes a reply, or only its header if some elements are read in pages.
     fn begin(&mut self, reply: Reply, out: &mut Encoder<'_>) {
         match reply {
             Reply::Array(items) if reply.has_long() => {

@@ -72,8 +72,8 @@ impl State<'_> {
             && !self.changes.has_range_deletes()
     }
 
-    /// The bytes that identify a source's record. An id that was allocated on this overlay is omitted, because the next run
-    /// may allocate another.
+    /// The bytes that identify a source key's record. An uncommitted collection id is omitted, because a retry of the command
+    /// may allocate a different one.
     fn identity<'v>(&self, namespace: Namespace, value: &'v Value) -> Result<&'v [u8], Abort> {
         let range_meta = self.records.get(&range_meta_key(namespace.range))?;
         let last_id = RangeMeta::decode(range_meta.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;

@@ -1,8 +1,8 @@
 //! The encoding of the range layer's data in the opaque fields of the manifest and the WAL.
 //!
 //! ```text
-//! manifest, a range's configuration    1 · node · hard state version · void up to
-//!                                      · keys with a deadline, zigzag · configuration index · the ring's bytes
+//! manifest, a range's configuration    1 · node · hard state version · replay start in the WAL
+//!                                      · keys with a TTL, zigzag · configuration index · Raft configuration
 //! manifest, a range's flags            bit 31: destroyed; the others are the ring's
 //! manifest, settings                   1 · flags u8 (1 always synced, 2 WAL failed, 4 single range) · rewritten segment
 //! WAL, hard state                      vote, 0 or 1 + node · flags

@@ -4,8 +4,8 @@ use trilith_fuzz::keyspace::{COMMANDS, KEYSPACES, NOW_MS, parse_commands, range_
 use trilith_redis::archive::rdb::library_items;
 use trilith_redis::command::{Reply, command_payload, fuzz};
 
-/// Returns seeds of each keyspace's first two and last two records, which include the key's record and the census, and of
-/// two chunks.
+/// Returns seeds of each keyspace's first two and last two records, which include the key's record and the range's
+/// metadata, and of two chunks.
 pub fn records() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for (keyspace_index, keyspace) in (0..).zip(&KEYSPACES[..2 * COMMANDS.len()]) {

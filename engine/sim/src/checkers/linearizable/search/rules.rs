@@ -77,8 +77,8 @@ impl Search<'_> {
         self.undo[start..].iter().copied().find(is_unread)
     }
 
-    /// Returns the candidates that share keys with `urgent`, directly or transitively. They are independent of all other
-    /// candidates, so the first of them in any linearization can be moved to the front.
+    /// Returns the candidates that share keys with the operation `urgent`, directly or transitively. They are independent of
+    /// all other candidates, so the first of them in any linearization can be moved to the front.
     pub(super) fn related_candidates(&self, urgent: u32) -> Vec<u32> {
         let mut keys = vec![false; self.state.len()];
         let mut related = vec![urgent];
