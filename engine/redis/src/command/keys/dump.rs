@@ -190,7 +190,7 @@ pub(crate) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
         return Ok(TOO_LARGE);
     }
     if kind == Type::String {
-        state.allow_value(dump.bytes());
+        state.raise_limit_for_value(dump.bytes());
     }
     let chunks = PagedChunks(state);
     if is_large {

@@ -41,7 +41,7 @@ impl State<'_> {
     pub(in crate::command) fn begin_request(&mut self, command: &Command) -> UndoPoint {
         if self.meter.quota().is_some() {
             self.meter
-                .allow_arguments(match self.scope.params.semantics {
+                .raise_limit_for_arguments(match self.scope.params.semantics {
                     SEMANTICS_0_3.. => command.argument_bytes(),
                     _ => command.decompressed_argument_bytes(),
                 });
@@ -116,8 +116,8 @@ impl State<'_> {
     }
 
     /// Raises the memory limit for a chunked string of this size, as reading an unchunked string would.
-    pub(in crate::command) fn allow_value(&self, bytes: u64) {
-        self.meter.allow_value(bytes);
+    pub(in crate::command) fn raise_limit_for_value(&self, bytes: u64) {
+        self.meter.raise_limit_for_value(bytes);
     }
 
     /// The memory retained for the reads, writes and replies so far.

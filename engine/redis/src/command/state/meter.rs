@@ -69,13 +69,13 @@ impl Meter {
 
     /// Raises the limit for arguments that the client has sent, which are in memory anyway.
     #[inline]
-    pub(super) fn allow_arguments(&mut self, bytes: usize) {
+    pub(super) fn raise_limit_for_arguments(&mut self, bytes: usize) {
         self.argument_bytes += bytes as u64;
     }
 
     /// Raises the limit for a value that is read.
     #[inline]
-    pub(super) fn allow_value(&self, len: u64) {
+    pub(super) fn raise_limit_for_value(&self, len: u64) {
         self.max_value_len.set(self.max_value_len.get().max(len));
     }
 
@@ -161,7 +161,7 @@ impl Meter {
         let before = self.read_bytes.get();
         self.read_bytes
             .set(before + RECORD_OVERHEAD_BYTES + key.len() as u64 + len);
-        self.allow_value(len);
+        self.raise_limit_for_value(len);
         if let Some(record) = &record
             && self.read_bytes.get() >= SHARE_THRESHOLD_BYTES
             && (self.quota.is_some() || before < UNMETERED_SHARE_BYTES)

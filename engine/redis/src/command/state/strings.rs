@@ -76,7 +76,7 @@ impl State<'_> {
         value: Value,
     ) -> Result<ByteString, Abort> {
         let string = ByteString::open(self.unseeded_context(namespace), value.into_stored())?;
-        self.allow_value(string.bytes());
+        self.raise_limit_for_value(string.bytes());
         Ok(string)
     }
 
