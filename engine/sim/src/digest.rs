@@ -60,7 +60,7 @@ impl Digest {
                 | PeerMessage::ExtendDeadline { .. }
                 | PeerMessage::Quota(_)
                 | PeerMessage::LargeTransfer(_)
-                | PeerMessage::Hold { .. }
+                | PeerMessage::KeyLock { .. }
                 | PeerMessage::Pages(_)
                 | PeerMessage::Inquiry(_)
                 | PeerMessage::Status { .. }

@@ -200,7 +200,7 @@ impl Simulation {
     fn inject_crash(&mut self, index: usize, fault: Fault, random: &mut Random) -> Option<Undo> {
         self.cluster.machines[index].node.as_ref()?;
         let seed = random.next();
-        // A torn WAL tail contains no acknowledged entries, but the node cannot prove that, so it flags its replicas as
+        // A torn WAL tail contains no acknowledged entries, but the node cannot prove that, so it marks its replicas as
         // possibly missing entries. If another replica is also down, that exceeds the fault tolerance.
         let may_tear = (self.growth.is_none() || self.operator.dead_nodes.is_empty())
             && (!self.setup.has_guarantees() || self.is_fully_redundant());

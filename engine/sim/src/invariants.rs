@@ -32,8 +32,8 @@ pub(super) struct Invariants {
     ranges: SortedMap<RangeId, RangeHistory>,
     /// The range of each forwarded write, by forwarding node and request ID.
     forwarded: SortedMap<(NodeId, RequestId), RangeId>,
-    /// The number of elections decided by votes of flagged replicas, which may have lost entries.
-    pub(super) flagged_elections: u64,
+    /// The number of elections decided by votes of lossy replicas, which may have lost entries.
+    pub(super) lossy_elections: u64,
     pub(super) elections: u64,
     pub(super) snapshots: u64,
     /// The number of ranges that an operator recovered from a single replica.
@@ -148,10 +148,10 @@ impl Invariants {
             Event::Elected {
                 term,
                 last,
-                by_flagged,
+                by_lossy_votes,
             } => {
                 self.elections += 1;
-                self.flagged_elections += u64::from(by_flagged);
+                self.lossy_elections += u64::from(by_lossy_votes);
                 let first = *history.leaders.entry(term).or_insert(node);
                 let committed = history.committed;
                 if first != node {
@@ -290,7 +290,7 @@ impl Invariants {
             chain,
             ..ReplicaState::default()
         };
-        if !recovered_state.flagged && is_regression(durable, recovered_state) {
+        if !recovered_state.may_have_lost_entries && is_regression(durable, recovered_state) {
             self.add_violation(format!(
                 "range {range}: {node} persisted {durable:?} but recovered {recovered_state:?}"
             ));

@@ -114,7 +114,8 @@ impl Simulation {
         }
         let candidates = self.cluster.replicas(range).into_iter();
         let candidates = candidates.filter(|replica| !replica.is_terminated);
-        let best = candidates.max_by_key(|replica| (!replica.hard_state.void, replica.last));
+        let best =
+            candidates.max_by_key(|replica| (!replica.hard_state.has_diverged, replica.last));
         let Some(best) = best else {
             return;
         };

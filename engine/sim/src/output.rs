@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::TestRuntime;
-use trilith_cluster::ring::driver::{Driver, Exchange, Observer, Transport};
+use trilith_cluster::ring::driver::{Driver, Observer, ReplicaInteraction, Transport};
 use trilith_cluster::ring::effect::{Effect, Input, Record};
 use trilith_cluster::ring::entry::Entry;
 use trilith_cluster::ring::meta::ClusterMap;
@@ -130,38 +130,46 @@ impl Transport for SimTransport {
 
 impl Observer for SimTransport {
     fn on_event(&self, range: RangeId, event: Event) {
-        // Otherwise `on_exchange` has already reported the event, in order with the replica's inputs and effects.
+        // Otherwise `on_interaction` has already reported the event, in order with the replica's inputs and effects.
         if !self.outputs.observes_replicas {
             self.emit(Output::Event(range, event));
         }
     }
 
-    fn on_exchange(&self, range: RangeId, exchange: Exchange<'_>) {
+    fn on_interaction(&self, range: RangeId, interaction: ReplicaInteraction<'_>) {
         if !self.outputs.observes_replicas {
             return;
         }
-        self.emit(match exchange {
-            Exchange::Restored(recovered) => Output::Restored(Box::new(recovered.clone())),
-            Exchange::Created(_) => Output::Created(range),
-            Exchange::Effect(Effect::Append {
+        self.emit(match interaction {
+            ReplicaInteraction::Restored(recovered) => {
+                Output::Restored(Box::new(recovered.clone()))
+            }
+            ReplicaInteraction::Created(_) => Output::Created(range),
+            ReplicaInteraction::Effect(Effect::Append {
                 append, records, ..
             }) => Output::Append(range, *append, records.clone()),
-            Exchange::Effect(Effect::Apply(entries)) => Output::Apply(range, entries.clone()),
-            Exchange::Input(Input::Persisted { append }) => Output::Persisted(range, *append),
-            Exchange::Input(Input::Applied { upto, replies }) => {
+            ReplicaInteraction::Effect(Effect::Apply(entries)) => {
+                Output::Apply(range, entries.clone())
+            }
+            ReplicaInteraction::Input(Input::Persisted { append }) => {
+                Output::Persisted(range, *append)
+            }
+            ReplicaInteraction::Input(Input::Applied { upto, replies }) => {
                 Output::Applied(range, *upto, replies.clone())
             }
-            Exchange::Input(Input::SnapshotRead { bytes, .. }) => Output::SnapshotRead(bytes.len()),
+            ReplicaInteraction::Input(Input::SnapshotRead { bytes, .. }) => {
+                Output::SnapshotRead(bytes.len())
+            }
             // Skip these trace events: the inputs and effects above report the same in more detail.
-            Exchange::Effect(Effect::Trace(
+            ReplicaInteraction::Effect(Effect::Trace(
                 Event::Sent { .. }
                 | Event::Appended { .. }
                 | Event::Stored { .. }
                 | Event::Acked { .. }
                 | Event::Applied { .. },
             )) => return,
-            Exchange::Effect(Effect::Trace(event)) => Output::Event(range, event.clone()),
-            Exchange::Effect(_) | Exchange::Input(_) => return,
+            ReplicaInteraction::Effect(Effect::Trace(event)) => Output::Event(range, event.clone()),
+            ReplicaInteraction::Effect(_) | ReplicaInteraction::Input(_) => return,
         });
     }
 }

@@ -50,7 +50,7 @@ impl ReplicaStatus {
 
     /// Whether the replica may lack data that the quorum's guarantees depend on.
     pub(super) fn may_lack_data(&self) -> bool {
-        self.hard_state.flagged || self.hard_state.void || self.is_terminated
+        self.hard_state.may_have_lost_entries || self.hard_state.has_diverged || self.is_terminated
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Report {
     pub elections: u64,
     /// Elections that needed the votes of replicas that may have lost entries.
     #[serde(rename = "by_flagged")]
-    pub flagged_elections: u64,
+    pub lossy_elections: u64,
     /// Snapshots installed.
     pub snapshots: u64,
     /// Ranges that an operator had to recover from one replica.

@@ -220,6 +220,13 @@ pub fn parse_sync_policy(name: &str) -> Option<Sync> {
 
 /// A mutation's name on the command line: `elect-by-majority`.
 pub fn mutation_name(mutation: Mutation) -> String {
+    // These command-line names are stable, and differ from the variants' names.
+    match mutation {
+        Mutation::RejectPendingWrites => return "call-it-not-written".to_owned(),
+        Mutation::IgnorePossibleLoss => return "forget-amnesia".to_owned(),
+        Mutation::RunBeforeDrain => return "fence-undrained".to_owned(),
+        _ => {}
+    }
     let mut name = String::new();
     for letter in format!("{mutation:?}").chars() {
         if letter.is_ascii_uppercase() && !name.is_empty() {

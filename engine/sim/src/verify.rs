@@ -84,7 +84,7 @@ impl Simulation {
             },
             recovery_ms,
             elections: invariants.elections,
-            flagged_elections: invariants.flagged_elections,
+            lossy_elections: invariants.lossy_elections,
             snapshots: invariants.snapshots,
             recovered: invariants.recovered,
             mismatches: invariants.mismatches,

@@ -1,4 +1,4 @@
-//! Crashes, and rule 9: a replica that may have lost entries is flagged, and counts towards no quorum until it has caught up.
+//! Crashes, and rule 9: a *lossy* replica, which may have lost entries, is in no quorum until it has caught up.
 
 use crate::log::{Index, Log, Term};
 use crate::mutation::Mutation;
@@ -12,7 +12,7 @@ impl Transition {
         self.state.process_crashes += 1;
         let replica = self.state.replica_mut(id);
         replica.restart(replica.log.prefix(replica.stored_index));
-        if replica.flagged {
+        if replica.may_have_lost_entries {
             self.probe_for_leader(id);
         }
     }
@@ -23,11 +23,16 @@ impl Transition {
         self.state.machine_crashes += 1;
         let replica = self.state.replica_mut(id);
         replica.restart(surviving_log);
-        replica.flagged = true;
+        replica.may_have_lost_entries = true;
         self.probe_for_leader(id);
-        let flagged = self.state.replicas.iter().filter(|r| r.flagged).count() as u8;
-        let peak = &mut self.state.observed.max_flagged;
-        *peak = flagged.max(*peak);
+        let lossy_count = self
+            .state
+            .replicas
+            .iter()
+            .filter(|r| r.may_have_lost_entries)
+            .count() as u8;
+        let peak = &mut self.state.observed.max_lossy;
+        *peak = lossy_count.max(*peak);
     }
 
     fn probe_for_leader(&mut self, id: Id) {
@@ -52,23 +57,23 @@ impl Transition {
 
     pub fn on_probe_response(&mut self, id: Id, term: Term, nonce: u8, last: Index) {
         let is_fresh = nonce == self.replica(id).nonce || self.is_mutated(Mutation::AnyNonce);
-        let clears_at_once = self.is_mutated(Mutation::UnflagByLength);
-        if self.accept_term(id, term) && is_fresh && self.state.replica(id).flagged {
+        let clears_at_once = self.is_mutated(Mutation::ClearLossFlagByLength);
+        if self.accept_term(id, term) && is_fresh && self.state.replica(id).may_have_lost_entries {
             let replica = self.state.replica_mut(id);
             replica.catch_up_index = Some(last);
             if clears_at_once {
                 let length = replica.log.last_index();
-                self.try_unflag(id, length);
+                self.try_clear_loss_flag(id, length);
             }
         }
     }
 
     /// Syncs the log and clears the data-loss flag, once the log matches the leader's up to the probe response's index.
-    pub fn try_unflag(&mut self, id: Id, matched: Index) {
+    pub fn try_clear_loss_flag(&mut self, id: Id, matched: Index) {
         let replica = self.state.replica_mut(id);
         let target = replica.catch_up_index;
-        if replica.flagged && target.is_some_and(|target| matched >= target) {
-            replica.sync_and_unflag();
+        if replica.may_have_lost_entries && target.is_some_and(|target| matched >= target) {
+            replica.sync_and_clear_loss_flag();
         }
     }
 }
@@ -84,10 +89,10 @@ impl Replica {
         self.catch_up_index = None;
     }
 
-    pub fn sync_and_unflag(&mut self) {
+    pub fn sync_and_clear_loss_flag(&mut self) {
         self.synced_index = self.stored_index;
         self.pre_truncation_log = Log::EMPTY;
-        self.flagged = false;
+        self.may_have_lost_entries = false;
         self.catch_up_index = None;
     }
 

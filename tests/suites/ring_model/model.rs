@@ -17,7 +17,7 @@ pub const ON_W_DISKS: &str = "an acknowledged write is on W disks";
 pub const LINEARIZABLE: &str = "reads and writes are linearizable";
 pub const READ_AFTER_FAILOVER: &str =
     "reached: a write is acknowledged, and read under the next leader";
-pub const FLAG_CLEARED: &str = "reached: a replica has lost entries, and is trusted again";
+pub const LOSS_FLAG_CLEARED: &str = "reached: a replica has lost entries, and is trusted again";
 pub const CHANGE_COMMITTED: &str = "reached: a change of the configuration is committed";
 
 /// Limits on the actions of an execution. They also bound the messages and the logs.
@@ -196,22 +196,22 @@ impl Model for RingModel {
             }),
             Property::always(LOGS_MATCH, logs_match),
             Property::always(STATES_AGREE, |_, state: &State| {
-                !state.observed.diverged || state.observed.max_flagged > 1
+                !state.observed.diverged || state.observed.max_lossy > 1
             }),
             Property::always(LEADERS_COMPLETE, |_, state: &State| {
                 let committed = state.observed.committed;
-                state.observed.max_flagged > 1
+                state.observed.max_lossy > 1
                     || newest_leader_has(state, |log| log.starts_with(committed))
             }),
             Property::always(NO_LOST_WRITES, |_, state: &State| {
                 let w = state.configs[0].w.min(state.configs[1].w);
                 let mut acknowledged = state.history.acknowledged();
-                state.observed.max_flagged >= w.max(2)
+                state.observed.max_lossy >= w.max(2)
                     || acknowledged
                         .all(|value| newest_leader_has(state, |log| log.contains_value(value)))
             }),
             Property::always(LINEARIZABLE, |_, state: &State| {
-                state.observed.linearizable || state.observed.max_flagged > 1
+                state.observed.linearizable || state.observed.max_lossy > 1
             }),
             Property::sometimes(READ_AFTER_FAILOVER, |_, state: &State| {
                 let mut acknowledged = state.history.acknowledged();
@@ -224,9 +224,13 @@ impl Model for RingModel {
             }),
         ];
         if self.limits.machine_crashes > 0 {
-            properties.push(Property::sometimes(FLAG_CLEARED, |_, state: &State| {
-                state.machine_crashes > 0 && state.replicas.iter().all(|r| !r.flagged)
-            }));
+            properties.push(Property::sometimes(
+                LOSS_FLAG_CLEARED,
+                |_, state: &State| {
+                    state.machine_crashes > 0
+                        && state.replicas.iter().all(|r| !r.may_have_lost_entries)
+                },
+            ));
         } else if !self.limits.config_change {
             properties.push(Property::always(ON_W_DISKS, is_on_w_disks));
         }

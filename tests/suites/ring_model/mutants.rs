@@ -193,21 +193,21 @@ const MACHINE_CRASH: Limits = Limits {
 };
 
 #[test]
-fn rule_9_a_flagged_replica_does_not_vote() {
+fn rule_9_a_lossy_replica_does_not_vote() {
     assert_caught(
-        FlaggedVotes,
+        CountLossyVotes,
         elected_state(2, 2),
         MACHINE_CRASH,
         NO_LOST_WRITES,
     );
 }
 
-/// Initially, one replica is flagged for possible data loss, and the response to its probe is in flight.
+/// Initially, one replica is lossy, and the response to its probe is in flight.
 #[test]
-fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
+fn rule_9_only_a_response_with_the_current_nonce_clears_the_loss_flag() {
     let mut start = elected_state(2, 2);
     start.replicas[2].nonce = 1;
-    start.replicas[2].flagged = true;
+    start.replicas[2].may_have_lost_entries = true;
     start.send(Message::ProbeResponse {
         term: 1,
         to: 2,
@@ -219,7 +219,7 @@ fn rule_9_only_a_response_with_the_current_nonce_clears_the_flag() {
 
 /// The leader of term 2 truncates a write of term 1 from a replica's log, and a crash undoes the truncation.
 #[test]
-fn rule_9_only_the_leaders_own_log_clears_the_flag() {
+fn rule_9_only_the_leaders_own_log_clears_the_loss_flag() {
     let mut start = State::new(fixed_config(2, 2));
     start.replicas = start.replicas.map(|r| r.in_term(2, Some(1)));
     let log = Log::of(&[(2, Noop)]);
@@ -235,5 +235,5 @@ fn rule_9_only_the_leaders_own_log_clears_the_flag() {
         max_term: 3,
         ..MACHINE_CRASH
     };
-    assert_caught(UnflagByLength, start, limits, NO_LOST_WRITES);
+    assert_caught(ClearLossFlagByLength, start, limits, NO_LOST_WRITES);
 }

@@ -27,9 +27,9 @@ pub enum Mutation {
     /// Rule 8: a configuration is in effect when it is committed, not when it is appended.
     ConfigOnCommit,
     /// Rule 9: the vote of a replica that may have lost entries counts like any other.
-    FlaggedVotes,
+    CountLossyVotes,
     /// Rule 9: a probe response with an old nonce clears the data-loss flag.
     AnyNonce,
     /// Rule 9: the data-loss flag is cleared once the log is long enough, regardless of its contents.
-    UnflagByLength,
+    ClearLossFlagByLength,
 }

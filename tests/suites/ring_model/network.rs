@@ -68,13 +68,13 @@ impl State {
             Message::ConfirmResponse { term, to, read, .. } => is_awaited(to, term, read),
             Message::Probe { from, nonce } => {
                 let prober = self.replica(from);
-                prober.flagged && prober.nonce == nonce
+                prober.may_have_lost_entries && prober.nonce == nonce
             }
             Message::ProbeResponse {
                 to, term, nonce, ..
             } => {
                 let prober = self.replica(to);
-                prober.flagged && prober.nonce == nonce && prober.ballot.term <= term
+                prober.may_have_lost_entries && prober.nonce == nonce && prober.ballot.term <= term
             }
         }
     }

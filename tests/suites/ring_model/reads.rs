@@ -32,7 +32,7 @@ impl Transition {
     }
 
     pub fn on_confirm(&mut self, id: Id, term: Term, from: Id, read: u8) {
-        if self.accept_term(id, term) && !self.replica(id).flagged {
+        if self.accept_term(id, term) && !self.replica(id).may_have_lost_entries {
             self.send(Message::ConfirmResponse {
                 term,
                 from: id,

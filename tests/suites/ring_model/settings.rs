@@ -7,7 +7,7 @@ use stateright::HasDiscoveries;
 use crate::check::{EXHAUSTIVE, assert_holds, explore};
 use crate::log::{Log, Payload::Noop, Term};
 use crate::model::{
-    FLAG_CLEARED, LINEARIZABLE, LOGS_MATCH, Limits, NO_LOST_WRITES, ONE_LEADER,
+    LINEARIZABLE, LOGS_MATCH, LOSS_FLAG_CLEARED, Limits, NO_LOST_WRITES, ONE_LEADER,
     READ_AFTER_FAILOVER, RingModel,
 };
 use crate::quorum::{Config, ReplicaSet};
@@ -66,7 +66,7 @@ fn check_from_leader(w: u8, r: u8, limits: Limits, depth: usize) {
     let model = RingModel::new(elected_state(w, r), limits);
     let mut to_reach = Vec::new();
     to_reach.extend((limits.reads > 0).then_some(READ_AFTER_FAILOVER));
-    to_reach.extend((limits.machine_crashes > 0).then_some(FLAG_CLEARED));
+    to_reach.extend((limits.machine_crashes > 0).then_some(LOSS_FLAG_CLEARED));
     assert_holds(&format!("3 {w} {r}"), model, depth, &to_reach);
 }
 

@@ -32,17 +32,18 @@ pub struct Replica {
     /// The log before its last truncation. Until the truncation is synced, a machine crash may undo it.
     pub pre_truncation_log: Log,
     /// Whether the replica may have lost entries that it has acknowledged (rule 9).
-    pub flagged: bool,
+    pub may_have_lost_entries: bool,
     /// Incremented for each probe after a crash, to detect stale responses.
     pub nonce: u8,
-    /// The leader's last index, from the response to the latest probe. Matching the log up to it clears `flagged`.
+    /// The leader's last index, from the response to the latest probe. Matching the log up to it clears
+    /// `may_have_lost_entries`.
     pub catch_up_index: Option<Index>,
 
     // Volatile state, lost in a crash.
     pub role: Role,
-    /// A candidate's votes from intact replicas; `flagged_votes` has those from replicas that may have lost entries.
+    /// A candidate's votes from intact replicas; `lossy_votes` has those from replicas that may have lost entries.
     pub votes: ReplicaSet,
-    pub flagged_votes: ReplicaSet,
+    pub lossy_votes: ReplicaSet,
     /// A leader's match index for each replica.
     pub matched: [Index; REPLICAS as usize],
     pub commit: Index,
@@ -60,7 +61,7 @@ pub enum Message {
         term: Term,
         from: Id,
         to: Id,
-        flagged: bool,
+        may_have_lost_entries: bool,
     },
     /// Broadcast by a leader, with its whole log. Its earlier appends carry prefixes of that log.
     Append {
@@ -122,9 +123,9 @@ pub struct Observations {
     pub diverged: bool,
     /// The leaders of each term.
     pub leaders: [ReplicaSet; 8],
-    /// The peak number of replicas that were flagged at the same time (rule 9). The safety properties must hold while it is
+    /// The peak number of replicas that were lossy at the same time (rule 9). The safety properties must hold while it is
     /// at most 1. Acknowledged writes must also survive while it is less than W.
-    pub max_flagged: u8,
+    pub max_lossy: u8,
     pub linearizable: bool,
 }
 
@@ -183,7 +184,7 @@ impl State {
                 committed: Log::EMPTY,
                 diverged: false,
                 leaders: [ReplicaSet::default(); 8],
-                max_flagged: 0,
+                max_lossy: 0,
                 linearizable: true,
             },
         }

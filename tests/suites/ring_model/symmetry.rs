@@ -20,7 +20,11 @@ impl Permutation {
             let votes_for_itself = replica.ballot.vote == Some(*id);
             let messages: u32 = state.network.iter().map(|m| role_fingerprint(m, *id)).sum();
             let election = (replica.ballot.term, replica.log, replica.role);
-            let progress = (replica.commit, replica.stored_index, replica.flagged);
+            let progress = (
+                replica.commit,
+                replica.stored_index,
+                replica.may_have_lost_entries,
+            );
             let key = (election, progress, is_member, votes_for_itself);
             (key, messages, *id)
         });
@@ -62,7 +66,7 @@ impl Permutation {
         replica.ballot.vote = replica.ballot.vote.map(|id| self.id(id));
         replica.durable_ballot.vote = replica.durable_ballot.vote.map(|id| self.id(id));
         replica.votes = self.set(replica.votes);
-        replica.flagged_votes = self.set(replica.flagged_votes);
+        replica.lossy_votes = self.set(replica.lossy_votes);
         replica.matched = self.1.map(|old| replica.matched[usize::from(old)]);
         replica
     }

@@ -38,13 +38,13 @@ impl Transition {
         let replica = self.replica_mut(id);
         replica.role = Role::Candidate;
         let log = replica.log;
-        let flagged = self.votes_as_flagged(id);
+        let may_have_lost_entries = self.votes_as_lossy(id);
         self.send(Message::RequestVote {
             term,
             from: id,
             last: (log.last_term(), log.last_index()),
         });
-        self.count_vote(id, id, flagged);
+        self.count_vote(id, id, may_have_lost_entries);
     }
 
     /// Sets the term and vote, and persists them before any message that depends on them is sent (rule 1).
@@ -77,25 +77,25 @@ impl Transition {
         if !can_vote || !Log::is_up_to_date_with(last, replica.log) {
             return;
         }
-        let flagged = self.votes_as_flagged(id);
+        let may_have_lost_entries = self.votes_as_lossy(id);
         self.set_ballot(id, term, Some(from));
         self.send(Message::Vote {
             term,
             from: id,
             to: from,
-            flagged,
+            may_have_lost_entries,
         });
     }
 
-    /// Whether the vote is flagged for possible data loss. Such a vote counts only in a unanimous election (rule 9).
-    fn votes_as_flagged(&self, id: Id) -> bool {
-        self.replica(id).flagged && !self.is_mutated(Mutation::FlaggedVotes)
+    /// Whether the voter may have lost entries. Such a vote counts only in a unanimous election (rule 9).
+    fn votes_as_lossy(&self, id: Id) -> bool {
+        self.replica(id).may_have_lost_entries && !self.is_mutated(Mutation::CountLossyVotes)
     }
 
-    fn count_vote(&mut self, id: Id, from: Id, flagged: bool) {
+    fn count_vote(&mut self, id: Id, from: Id, may_have_lost_entries: bool) {
         let replica = self.replica_mut(id);
-        match flagged {
-            true => replica.flagged_votes = replica.flagged_votes.with(from),
+        match may_have_lost_entries {
+            true => replica.lossy_votes = replica.lossy_votes.with(from),
             false => replica.votes = replica.votes.with(from),
         }
         if self.is_elected(id) {
@@ -107,7 +107,7 @@ impl Transition {
     /// (rule 9), on each side of the configuration.
     fn is_elected(&self, id: Id) -> bool {
         let replica = self.replica(id);
-        let all = ReplicaSet(replica.votes.0 | replica.flagged_votes.0);
+        let all = ReplicaSet(replica.votes.0 | replica.lossy_votes.0);
         self.has_quorum(id, |side| {
             let needed = match self.is_mutated(Mutation::ElectByMajority) {
                 true => side.n() / 2 + 1,
@@ -121,10 +121,10 @@ impl Transition {
         let replica = self.replica_mut(id);
         let term = replica.ballot.term;
         replica.role = Role::Leader;
-        (replica.votes, replica.flagged_votes) = Default::default();
+        (replica.votes, replica.lossy_votes) = Default::default();
         // As the leader it trivially matches the leader's log, so a sync clears its data-loss flag.
-        if replica.flagged {
-            replica.sync_and_unflag();
+        if replica.may_have_lost_entries {
+            replica.sync_and_clear_loss_flag();
         }
         replica.matched[usize::from(id)] = replica.stored_index;
         let leaders = &mut self.state.observed.leaders[usize::from(term)];
@@ -170,11 +170,11 @@ impl Transition {
             replica.stored_index = replica.log.last_index();
         }
         let matched = log.last_index();
-        self.try_unflag(id, matched);
+        self.try_clear_loss_flag(id, matched);
         self.commit_to(id, commit.min(matched));
         self.apply_early(id);
         // Rule 9: a replica that may have lost entries counts towards no quorum, so it sends no acknowledgement.
-        if !self.replica(id).flagged {
+        if !self.replica(id).may_have_lost_entries {
             self.send(Message::Ack {
                 term,
                 from: id,
@@ -269,12 +269,12 @@ impl Transition {
             Message::Vote {
                 term,
                 from,
-                flagged,
+                may_have_lost_entries,
                 ..
             } => {
                 let replica = self.replica(id);
                 if replica.role == Role::Candidate && replica.ballot.term == term {
-                    self.count_vote(id, from, flagged);
+                    self.count_vote(id, from, may_have_lost_entries);
                 }
             }
             Message::Append {
@@ -309,7 +309,7 @@ impl Replica {
     /// Becomes a follower, and clears the candidate and leader state.
     pub fn step_down(&mut self) {
         self.role = Role::Follower;
-        (self.votes, self.flagged_votes) = Default::default();
+        (self.votes, self.lossy_votes) = Default::default();
         self.matched = Default::default();
     }
 

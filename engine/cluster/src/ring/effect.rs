@@ -46,12 +46,12 @@ pub struct HardState {
     pub term: Term,
     /// The candidate that this replica voted for in `term`.
     pub vote: Option<NodeId>,
-    /// The replica may have lost entries: it counts towards no quorum, and its vote counts only if all replicas vote (rule
-    /// 9).
-    pub flagged: bool,
+    /// The data-loss flag. While it is set, the replica is *lossy*: it counts towards no quorum, and its vote counts only
+    /// if all replicas vote (rule 9).
+    pub may_have_lost_entries: bool,
     /// The state has diverged from the leader's log: the replica serves no reads and does not campaign, and its vote counts
     /// only if all replicas vote (rule 10).
-    pub void: bool,
+    pub has_diverged: bool,
 }
 
 /// The consistency level of a read.
@@ -119,9 +119,9 @@ pub enum Input {
         /// The monotonic time from which the writes are rejected (rule 17).
         deadline_ms: u64,
     },
-    /// Pauses write admission until `CommitExclusive` or `OpenGate`, so that a script can run on the latest state. Replies
-    /// with the last applied entry once the whole log is applied.
-    CloseGate {
+    /// Pauses write admission until `CommitExclusive` or `ResumeWrites`, so that a script can run on the latest state.
+    /// Replies with the last applied entry once the whole log is applied.
+    PauseWrites {
         /// The request to reply to.
         request: RequestId,
     },
@@ -138,7 +138,7 @@ pub enum Input {
         deadline_ms: u64,
     },
     /// Resumes write admission without appending anything.
-    OpenGate,
+    ResumeWrites,
     /// A client's read.
     Read {
         /// The request to reply to.

@@ -62,7 +62,7 @@ pub struct Claim {
     /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
     /// Whether this process has durably marked its replicas as missing entries, in response to [`Verdict::RolledBack`].
-    pub is_flagged: bool,
+    pub has_marked_replicas_lossy: bool,
 }
 
 /// A peer's response to a [`Claim`]. Only `Admitted` lets the connection continue.

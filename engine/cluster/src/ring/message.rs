@@ -64,7 +64,7 @@ pub enum Body {
         /// Whether the vote is granted.
         granted: bool,
         /// The voter may have lost entries, so its vote counts only if all replicas vote.
-        flagged: bool,
+        may_have_lost_entries: bool,
     },
     /// The leader's entries, or its heartbeat.
     Append(Append),

@@ -42,7 +42,8 @@ pub enum Event {
         last: LogId,
         /// Whether the election needed votes of replicas that may have lost entries. If so, up to a second of writes may be
         /// lost.
-        by_flagged: bool,
+        #[serde(rename = "by_flagged")]
+        by_lossy_votes: bool,
     },
     /// A leader stepped down.
     SteppedDown {

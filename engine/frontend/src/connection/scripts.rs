@@ -39,7 +39,7 @@ impl<H: Host> Connection<H> {
     /// cluster-aware is redirected if this node has no replica of the keys.
     pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
         self.redirect(command).or_else(|| {
-            if self.host.is_upgraded() {
+            if self.host.supports_semantics_v4() {
                 return None;
             }
             let range = self.host.mode().range_of(command.keys().next()?);

@@ -56,7 +56,7 @@ impl<H: Host> Connection<H> {
             return Ok(reply);
         }
         let keys = self.client.unwatched_keys(&command);
-        if !self.host.is_upgraded() {
+        if !self.host.supports_semantics_v4() {
             let mut reads = keys.iter().map(|key| Command::Watch(vec![key.clone()]));
             if let Some(moved) = reads.find_map(|read| self.redirect_to_leader(&read)) {
                 return Ok(moved);

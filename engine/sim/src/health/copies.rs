@@ -224,15 +224,15 @@ impl Simulation {
         })
     }
 
-    /// Checks that a rolled-back machine has flagged its replicas as possibly missing entries before any peer admits it.
+    /// Checks that a rolled-back machine has marked its replicas as possibly missing entries before any peer admits it.
     pub(super) fn check_admitted(&mut self, index: usize) {
         let unadmitted = &mut self.health.copies.unadmitted;
         if unadmitted.take_if(|machine| *machine == index).is_none() {
             return;
         }
-        let is_unflagged =
+        let claims_intact_log =
             |replica: ReplicaStatus| replica.machine == index && !replica.may_lack_data();
-        if self.all_replicas().any(is_unflagged) {
+        if self.all_replicas().any(claims_intact_log) {
             let number = self.cluster.machines[index].number;
             self.cluster.invariants.add_violation(format!(
                 "machine {number}: a rolled-back directory was admitted without flagging its replicas"

@@ -40,7 +40,7 @@ named_enum! {
         SnapshotStarted = 23 => "snapshot-started",
         SnapshotInstalled = 24 => "snapshot-installed",
         LossFlagSet = 25 => "amnesiac",
-        AmnesiaEnded = 26 => "remembered",
+        LossFlagCleared = 26 => "remembered",
         Diverged = 27 => "diverged",
         Recovered = 28 => "recovered",
         Mismatch = 29 => "mismatch",
@@ -147,7 +147,7 @@ pub(super) fn row_of(
         Event::SnapshotStarted { at, .. } => (Kind::SnapshotStarted, at.term, at.index),
         Event::SnapshotInstalled { at } => (Kind::SnapshotInstalled, at.term, at.index),
         Event::LossFlagSet => (Kind::LossFlagSet, 0, 0),
-        Event::LossFlagCleared => (Kind::AmnesiaEnded, 0, 0),
+        Event::LossFlagCleared => (Kind::LossFlagCleared, 0, 0),
         Event::Diverged { last_common, .. } => {
             (Kind::Diverged, last_common.term, last_common.index)
         }
@@ -169,7 +169,7 @@ pub(super) fn row_of(
         Event::Acked { by, .. } => row.peer = number_of(by),
         Event::SnapshotStarted { to, .. } => row.peer = number_of(to),
         Event::Mismatch { node, .. } => row.peer = number_of(node),
-        Event::Elected { by_flagged, .. } => row.detail = u8::from(by_flagged).into(),
+        Event::Elected { by_lossy_votes, .. } => row.detail = u8::from(by_lossy_votes).into(),
         Event::Appended { request, .. } => row.detail = u8::from(request.is_some()).into(),
         Event::Confirmed { round, .. } => row.detail = round as f64,
         Event::Diverged { entries, .. } => row.detail = entries as f64,

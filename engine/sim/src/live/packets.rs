@@ -114,7 +114,7 @@ pub(super) fn summary_of(message: &PeerMessage) -> MessageSummary {
         | PeerMessage::Watches { .. }
         | PeerMessage::HostRequest { .. }
         | PeerMessage::LargeTransfer(_)
-        | PeerMessage::Hold { .. }
+        | PeerMessage::KeyLock { .. }
         | PeerMessage::Pages(_) => ("greeting", None, 0, 0),
         PeerMessage::LedRanges(_)
         | PeerMessage::Health(_)
@@ -209,7 +209,7 @@ pub(super) fn view(message: &PeerMessage) -> MessageView {
         PeerMessage::Waiters(waiters) => vec![("waiters", waiters.len().to_string())],
         PeerMessage::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
         PeerMessage::Quota(bytes) => vec![("quota", bytes.to_string())],
-        PeerMessage::Hold { keys, .. } => vec![("keys", keys.len().to_string())],
+        PeerMessage::KeyLock { keys, .. } => vec![("keys", keys.len().to_string())],
         PeerMessage::Health(report) => vec![("condition", report.condition.name().to_owned())],
         PeerMessage::MapGossip | PeerMessage::Pages(_) | PeerMessage::ExtendDeadline { .. } => {
             Vec::new()
@@ -234,12 +234,12 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             request_term,
             is_pre_vote,
             granted,
-            flagged,
+            may_have_lost_entries,
         } => vec![
             ("asked", request_term.to_string()),
             ("preVote", is_pre_vote.to_string()),
             ("granted", granted.to_string()),
-            ("mayHaveForgotten", flagged.to_string()),
+            ("mayHaveForgotten", may_have_lost_entries.to_string()),
         ],
         Body::Append(append) => {
             let mut fields = vec![

@@ -112,7 +112,7 @@ fn writes_continue_while_one_disk_is_stalled() {
 }
 
 #[test]
-fn a_rolled_back_directory_flags_its_replicas() {
+fn a_rolled_back_directory_marks_its_replicas_lossy() {
     for (seed, mode) in [(1, Mode::Cluster), (2, Mode::Standalone)] {
         let setup = Setup {
             mode,

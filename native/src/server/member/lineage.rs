@@ -129,11 +129,11 @@ pub struct DriverPeerVerifier {
 
 impl PeerVerifier for DriverPeerVerifier {
     fn claim(&self) -> Claim {
-        let unflagged = || Claim {
+        let initial_claim = || Claim {
             lineage: self.lineage.clone(),
-            is_flagged: false,
+            has_marked_replicas_lossy: false,
         };
-        self.driver.get().map_or_else(unflagged, Node::claim)
+        self.driver.get().map_or_else(initial_claim, Node::claim)
     }
 
     fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {

@@ -254,7 +254,7 @@ pub fn range_of_k() -> u16 {
 }
 
 /// Returns the payload of a log entry that writes one part of a large value, in the range of `k`.
-pub fn increment_payload(increment_count: u64) -> Bytes {
+pub fn sample_build_increment(increment_count: u64) -> Bytes {
     build_increment_payload(&BuildIncrement {
         database: 0,
         id: 2,
@@ -272,7 +272,7 @@ pub fn payload(data: &[u8]) -> bool {
     static PARTIAL_WRITE_KEYSPACES: LazyLock<Vec<MemoryKeyspace>> = LazyLock::new(|| {
         let large = KEYSPACES[2 * COMMANDS.len() + 1..].iter().step_by(2);
         let begin = |mut keyspace| {
-            assert!(apply(&mut keyspace, &increment_payload(0)));
+            assert!(apply(&mut keyspace, &sample_build_increment(0)));
             keyspace
         };
         large.cloned().map(begin).collect()

@@ -8,7 +8,7 @@ use super::remote::reads::RemoteReads;
 use super::shards::{Upcall, UpcallHandler};
 use super::{
     Admin, Blocking, Cluster, Dispatcher, Env, Eviction, Executor, Expiry, Handles, Health,
-    Keyspace, Logs, RemotePages, Rounds, Shard, Shards, Watches,
+    Keyspace, Logs, Proposer, RemotePages, Shard, Shards, Watches,
 };
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::mux::{Call, MuxInput};
@@ -25,7 +25,7 @@ pub struct Components<S: Storage, R: Runtime> {
     pub health: Health<S, R>,
     pub expiry: Arc<Expiry<S, R>>,
     pub eviction: Arc<Eviction<S, R>>,
-    pub rounds: Arc<Rounds<S, R>>,
+    pub proposer: Arc<Proposer<S, R>>,
     pub pages: Arc<RemotePages<S, R>>,
     pub reads: Arc<RemoteReads<S, R>>,
     pub watches: Arc<Watches<S, R>>,
@@ -47,12 +47,13 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         };
         let expiry = Arc::new(Expiry::new(&handles));
         let eviction = Arc::new(Eviction::new(&handles));
-        let rounds = Arc::new(Rounds::new(&handles, &expiry));
-        let keyspace = Arc::new(Keyspace::new(&handles, &rounds));
+        let proposer = Arc::new(Proposer::new(&handles, &expiry));
+        let keyspace = Arc::new(Keyspace::new(&handles, &proposer));
         let pages = Arc::new(RemotePages::new(&handles));
-        let watches = Arc::new(Watches::new(&handles, &rounds));
-        let executor = Executor::new(&handles, &rounds, &keyspace, &watches, &pages).into();
-        let dispatcher = Dispatcher::new(&handles, &rounds, &keyspace, &executor, &eviction).into();
+        let watches = Arc::new(Watches::new(&handles, &proposer));
+        let executor = Executor::new(&handles, &proposer, &keyspace, &watches, &pages).into();
+        let dispatcher =
+            Dispatcher::new(&handles, &proposer, &keyspace, &executor, &eviction).into();
         let blocking = Blocking::new(&handles, &dispatcher);
         if !handles.env.has_mutation(Mutation::SkipWakeUp) {
             let commands = handles.env.store.commands();
@@ -63,14 +64,14 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         Self {
             health: Health::new(&handles, &admin),
             admin,
-            reads: Arc::new(RemoteReads::new(&handles, &rounds, &keyspace, &pages)),
+            reads: Arc::new(RemoteReads::new(&handles, &proposer, &keyspace, &pages)),
             env: handles.env,
             cluster: handles.cluster,
             shards: handles.shards,
             logs: handles.logs,
             expiry,
             eviction,
-            rounds,
+            proposer,
             pages,
             watches,
             executor,
@@ -119,6 +120,6 @@ impl<S: Storage, R: Runtime> Drop for Components<S, R> {
     fn drop(&mut self) {
         self.env.set_closed();
         self.shards.expire_requests(u64::MAX);
-        self.env.store.key_holds().expire(u64::MAX);
+        self.env.store.key_locks().expire(u64::MAX);
     }
 }

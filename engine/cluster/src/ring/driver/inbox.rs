@@ -92,7 +92,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
     fn deliver(&self, from: NodeId, message: PeerMessage) -> Option<PeerMessage> {
         match message {
             PeerMessage::Quota(bytes) => self.cluster.record_quota(from, bytes),
-            PeerMessage::LargeTransfer(bytes) => self.cluster.grant_slack(bytes),
+            PeerMessage::LargeTransfer(bytes) => self.cluster.grant_timeout_extension(bytes),
             PeerMessage::Watches { ended, renewed } => {
                 self.watches.on_remote_update(from, &ended, &renewed)
             }
@@ -100,7 +100,9 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 self.cluster.serve_host(from, request, payload)
             }
             PeerMessage::Waiters(waiters) => self.blocking.on_remote_waiters(from, waiters),
-            PeerMessage::Hold { owner, keys } => self.executor.holds.on_remote_hold(owner, keys),
+            PeerMessage::KeyLock { owner, keys } => {
+                self.executor.key_locks.on_remote_lock(owner, keys)
+            }
             PeerMessage::Pages(request) => self.pages.serve(from, request),
             PeerMessage::ReadResponse {
                 request,

@@ -24,10 +24,10 @@ mod inbox;
 mod keyspace;
 mod log;
 mod open;
+mod proposer;
 mod remote;
 mod requests;
 mod response;
-mod rounds;
 mod route;
 mod shards;
 mod tick;
@@ -46,7 +46,7 @@ pub use dispatch::batch::CommandBatch;
 pub use env::counters::{DriverStats, StoreStats};
 pub use env::data_limit::{DataLimit, EvictionPolicy};
 pub use env::options::{
-    DriverOptions, Exchange, HealthOptions, NoPeers, Observer, StartMode, Transport,
+    DriverOptions, HealthOptions, NoPeers, Observer, ReplicaInteraction, StartMode, Transport,
 };
 pub use env::service::{ImportResult, Service};
 pub use health::{Cause, Diagnosis, HostHealth, NodeCounts, Predecessor};
@@ -56,7 +56,7 @@ pub(crate) use {
     admin::Admin, blocking::Blocking, client::Caller, cluster::Cluster, components::Components,
     dispatch::Dispatcher, env::Env, eviction::Eviction, executor::Executor, expiry::Expiry,
     handles::Handles, health::Health, keyspace::Keyspace, log::Kind, log::Logs, log::Op,
-    remote::pages::RemotePages, requests::RequestGroup, response::Failure, response::Response,
-    rounds::Rounds, rounds::response_buffer::ResponseBuffer, shards::Shard, shards::Shards,
+    proposer::Proposer, proposer::response_buffer::ResponseBuffer, remote::pages::RemotePages,
+    requests::RequestGroup, response::Failure, response::Response, shards::Shard, shards::Shards,
     watches::Watches,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::shards::job::read_map;
 use super::shards::shard_of;
 use super::tick::run_ticks;
-use super::{Components, DriverOptions, Env, Exchange, Shard, StartMode, Transport};
+use super::{Components, DriverOptions, Env, ReplicaInteraction, Shard, StartMode, Transport};
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
 use crate::ring::lineage::Lineage;
 use crate::ring::membership::{Configuration, Member};
@@ -71,8 +71,11 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
         let (wal_end, _) = self.store.ranges().log_positions();
         // Record whether the replicas are marked as possibly missing log entries (rule 9). A store without replicas counts
         // as marked: it has no replica to mark, and no data to lose.
-        let lost_unsynced =
-            !self.is_member() || self.recovered.iter().any(|replica| replica.state.flagged);
+        let lost_unsynced = !self.is_member()
+            || self
+                .recovered
+                .iter()
+                .any(|replica| replica.state.may_have_lost_entries);
         lineage.push(self.runtime.seed(), wal_end, lost_unsynced);
     }
 
@@ -187,7 +190,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         let (range, me) = (recovered.range, recovered.me);
         let shard = &mut shards[shard_of(range, count)];
         shard.add_queue(range, me.incarnation);
-        shard.notify_observer(range, Exchange::Restored(&recovered));
+        shard.notify_observer(range, ReplicaInteraction::Restored(&recovered));
         shard.mux.restore(recovered);
     }
     for range in store.receiving_ranges() {

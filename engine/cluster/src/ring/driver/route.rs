@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         matches!(route, Route::Range(_))
             && command.needs_entry()
             && command.may_be_large()
-            && self.cluster.is_upgraded()
+            && self.cluster.supports_semantics_v4()
     }
 
     fn is_large(&self, command: &Command, range: RangeId, is_stale: bool) -> bool {
@@ -185,7 +185,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
         let is_large_write = command.is_write()
             && (command.may_build(store.limits()) || command.parts().iter().any(is_large_read));
         (is_large_write || command.needs_entry() && command.parts().iter().any(may_skip_expired))
-            && self.cluster.is_upgraded()
+            && self.cluster.supports_semantics_v4()
     }
 }
 

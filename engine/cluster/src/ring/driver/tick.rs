@@ -36,7 +36,7 @@ pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Components<S, R>>, ru
             parts.tick(tick, &mut last_flushes);
             continue;
         }
-        parts.env.store.key_holds().expire(u64::MAX);
+        parts.env.store.key_locks().expire(u64::MAX);
         if parts.env.is_closed() {
             return;
         } else if tick.is_multiple_of(REFRESH_TICKS) {
@@ -71,11 +71,11 @@ impl<S: Storage, R: Runtime> Components<S, R> {
             self.blocking.poll();
         }
         if tick.is_multiple_of(MAINTENANCE_TICKS) {
-            self.cluster.renew_slack();
-            self.executor.holds.renew();
-            self.env.store.key_holds().expire(self.env.now_ms());
+            self.cluster.renew_timeout_extension();
+            self.executor.key_locks.renew();
+            self.env.store.key_locks().expire(self.env.now_ms());
             let clock_ms = self.env.deadline_clock_ms();
-            let due_ms = clock_ms.saturating_sub(self.cluster.slack_ms());
+            let due_ms = clock_ms.saturating_sub(self.cluster.timeout_extension_ms());
             self.shards.expire_requests(due_ms);
             self.shards.notify_flushed(last_flushes);
             self.shards.retain_log();

@@ -172,7 +172,7 @@ impl ReplicaMux {
         }
         pending.valid_until_ms = self.attempt_deadline_ms(&pending);
         let deadline = clock.map(|clock| clock.deadline(pending.valid_until_ms));
-        if !self.is_upgraded() {
+        if !self.supports_semantics_v4() {
             // Releases before 0.2.0 do not support batches. The driver resubmits the rest.
             pending.payloads.truncate(1);
         }
@@ -191,11 +191,11 @@ impl ReplicaMux {
                 true => TIMEOUT_MS,
                 false => UNREACHABLE_TIMEOUT_MS,
             };
-        // `peers.slack_ms`, the timeout extension for large values, does not account for this request yet.
+        // `peers.timeout_extension_ms` does not account for this request yet.
         let sizes = pending.payloads.iter().map(|payload| payload.len() as u64);
         let transfer_ms = self.options.transfer_ms(sizes.sum());
-        let slack_ms = self.peers.slack_ms.max(transfer_ms);
-        (pending.since_ms + timeout_ms + slack_ms).min(pending.deadline_ms)
+        let extension_ms = self.peers.timeout_extension_ms.max(transfer_ms);
+        (pending.since_ms + timeout_ms + extension_ms).min(pending.deadline_ms)
     }
 
     /// Starts to track a request, if a local replica's log can reveal its outcome.
@@ -206,7 +206,7 @@ impl ReplicaMux {
         // A replica that is being removed does not learn of new terms.
         let announced_term = self.peers.leaders.get(&range).map_or(0, |&(term, _)| term);
         let term = replica.term().max(announced_term);
-        (self.is_upgraded() && is_reliable && range != META && term > 0)
+        (self.supports_semantics_v4() && is_reliable && range != META && term > 0)
             .then(|| RequestTracker::new(term, replica.applied().index))
     }
 
@@ -366,7 +366,7 @@ impl ReplicaMux {
         let is_unreachable = |node| self.peers.unreachable.contains(node);
         let timeout_ms = match pending.targets.last().is_some_and(is_unreachable) {
             true if !self.can_resolve_locally(pending) => UNREACHABLE_TIMEOUT_MS,
-            _ => TIMEOUT_MS + self.peers.slack_ms,
+            _ => TIMEOUT_MS + self.peers.timeout_extension_ms,
         };
         let cutoff_ms = self.pauses.expiry_cutoff_ms(now.monotonic_ms);
         let is_expired = pending.valid_until_ms <= now.monotonic_ms;

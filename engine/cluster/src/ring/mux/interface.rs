@@ -111,9 +111,9 @@ pub struct PeerView {
     /// The number of ranges that this node's other shards are moving.
     pub other_shard_moves: usize,
     /// Extra time that peers are allowed for responses, because a large value is in transit.
-    pub slack_ms: u64,
-    /// By leader, how much of `slack_ms` its followers add to their election timeout. Omits unreachable members.
-    pub leader_slack_ms: SortedMap<NodeId, u64>,
+    pub timeout_extension_ms: u64,
+    /// By leader, how much of `timeout_extension_ms` its followers add to their election timeout. Omits unreachable members.
+    pub leader_extension_ms: SortedMap<NodeId, u64>,
     /// The members whose health limits their eligibility for leadership.
     pub eligibility: SortedMap<NodeId, Eligibility>,
     /// The monotonic clocks of the members that report them.

@@ -122,7 +122,7 @@ impl ReplicaMux {
     /// Updates the driver's view of the other nodes.
     pub fn set_peers(&mut self, peers: PeerView) {
         for replica in self.replicas.values_mut() {
-            replica.set_slack(peers.slack_ms, &peers.leader_slack_ms);
+            replica.set_timeout_extension(peers.timeout_extension_ms, &peers.leader_extension_ms);
             replica.set_eligibility(&peers.eligibility);
         }
         self.peers = peers;
@@ -269,10 +269,10 @@ impl ReplicaMux {
             self.throttle.charge(bytes.len());
         }
         let mut effects = std::mem::take(&mut self.effects);
-        let is_upgraded = self.is_upgraded();
+        let supports_semantics_v4 = self.supports_semantics_v4();
         if let Some(replica) = self.replicas.get_mut(&range) {
             let was_leader = replica.is_leader();
-            replica.set_upgraded(is_upgraded);
+            replica.set_supports_semantics_v4(supports_semantics_v4);
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.dirty.push(range);
@@ -353,7 +353,7 @@ impl ReplicaMux {
                 | PeerMessage::Health(_)
                 | PeerMessage::Quota(_)
                 | PeerMessage::LargeTransfer(_)
-                | PeerMessage::Hold { .. }
+                | PeerMessage::KeyLock { .. }
                 | PeerMessage::PagedReadRequest(_)
                 | PeerMessage::Pages(_)
                 | PeerMessage::Watches { .. }

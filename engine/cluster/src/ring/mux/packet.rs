@@ -101,7 +101,7 @@ pub enum PeerMessage {
     /// Announces a transfer of this many bytes, which will delay heartbeats. Handled by the driver.
     LargeTransfer(u64),
     /// Acquires or renews a key lock, which blocks writes to the keys. Handled by the driver.
-    Hold {
+    KeyLock {
         /// The id of the key lock's owner.
         owner: u64,
         /// The hashes of the keys. An empty list releases the lock.

@@ -66,7 +66,7 @@ impl ReplicaMux {
     }
 
     /// Whether every member supports semantics version 4 (release 0.2.0).
-    pub(super) fn is_upgraded(&self) -> bool {
+    pub(super) fn supports_semantics_v4(&self) -> bool {
         self.map().is_some_and(|map| map.semantics >= 4)
     }
 

@@ -67,7 +67,10 @@ impl Replica {
     /// term.
     pub fn may_read_unconfirmed(&self) -> bool {
         let has_applied_term_start = self.is_leader() && self.applied.index >= self.term_start();
-        has_applied_term_start && self.is_sole_voter() && !self.state.void && !self.is_terminated
+        has_applied_term_start
+            && self.is_sole_voter()
+            && !self.state.has_diverged
+            && !self.is_terminated
     }
 
     /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may include acknowledged

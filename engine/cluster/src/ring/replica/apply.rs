@@ -13,7 +13,7 @@ impl Replica {
     /// Emits the entries that are committed and locally durable, for the driver to apply.
     pub(super) fn apply(&mut self) {
         let upto = self.commit.min(self.own_stored());
-        if upto <= self.applying || self.state.void {
+        if upto <= self.applying || self.state.has_diverged {
             return;
         }
         let mut entries = self.log.slice(self.applying + 1, upto, usize::MAX);

@@ -19,7 +19,7 @@ impl Replica {
     /// Unlike in Raft, a leader can lack committed entries: if the quorums allow lost writes (W + E <= N), if its voters had
     /// lost entries, or after `trilith cluster recover`. A follower cannot distinguish these cases from a bug, so it accepts
     /// the conflict. It must not have started to apply the revoked entries. If it has, its state has diverged, and the
-    /// caller must mark it unusable (`void`) until a snapshot replaces it (rule 10).
+    /// caller must mark it as diverged until a snapshot replaces it (rule 10).
     pub(super) fn revoke_commit(&mut self, from: Index) {
         if self.has_mutation(Mutation::KeepDiverged) {
             self.applying = self.applying.min(from - 1);

@@ -47,13 +47,13 @@ pub(super) fn is_ahead(time_ms: u64, reference_ms: u64) -> bool {
 
 impl Replica {
     /// Sets whether every member supports semantics version 4 (release 0.2.0).
-    pub fn set_upgraded(&mut self, is_upgraded: bool) {
-        self.is_upgraded = is_upgraded;
+    pub fn set_supports_semantics_v4(&mut self, supports_semantics_v4: bool) {
+        self.supports_semantics_v4 = supports_semantics_v4;
     }
 
     /// Whether leaders report the clock to followers, and may step it back. False for the meta range, which has no keys.
     pub(super) fn is_clock_replicated(&self) -> bool {
-        self.is_upgraded && self.id != META
+        self.supports_semantics_v4 && self.id != META
     }
 
     /// Returns this replica's view of the range's time. On a leader it never decreases, except by a logged step back.
@@ -138,7 +138,7 @@ impl Replica {
         let is_handing_over =
             matches!(&self.role, Role::Leader(leader) if leader.handover.is_some());
         let may_append =
-            !is_handing_over && !self.is_gate_closed() && self.check_writable().is_ok();
+            !is_handing_over && !self.are_writes_paused() && self.check_writable().is_ok();
         if self.clock_pause() != Some(swept) || !may_append {
             return;
         }

@@ -38,17 +38,23 @@ impl Replica {
         self.election_deadline_ms = self.now.monotonic_ms + timeout_ms;
     }
 
-    /// Extends the timeouts of failure detection. A leader waits `slack_ms` longer for its disk and for the nodes in
-    /// `peers`. A follower extends its election timeout by the time that `peers` lists for its leader.
-    pub fn set_slack(&mut self, slack_ms: u64, peers: &SortedMap<NodeId, u64>) {
+    /// Extends the timeouts of failure detection. A leader waits `timeout_extension_ms` longer for its disk and for the
+    /// nodes in `peers`. A follower extends its election timeout by the time that `peers` lists for its leader.
+    pub fn set_timeout_extension(
+        &mut self,
+        timeout_extension_ms: u64,
+        peers: &SortedMap<NodeId, u64>,
+    ) {
         let Role::Leader(leadership) = &mut self.role else {
             let for_leader = self.leader().and_then(|leader| peers.get(&leader));
-            self.slack_ms = for_leader.copied().unwrap_or(0);
+            self.timeout_extension_ms = for_leader.copied().unwrap_or(0);
             return;
         };
-        self.slack_ms = slack_ms;
+        self.timeout_extension_ms = timeout_extension_ms;
         for follower in leadership.followers.values_mut() {
-            follower.slack_ms = peers.get(&follower.member.node).map_or(0, |_| slack_ms);
+            follower.timeout_extension_ms = peers
+                .get(&follower.member.node)
+                .map_or(0, |_| timeout_extension_ms);
         }
     }
 
@@ -68,7 +74,9 @@ impl Replica {
     /// Whether the replica's state and disk allow it to lead. A sole voter may lead despite a stalled disk, since there is
     /// no alternative.
     pub(super) fn is_fit_to_lead(&self) -> bool {
-        !self.state.void && !self.is_read_only && (!self.disk.is_stalled || self.is_sole_voter())
+        !self.state.has_diverged
+            && !self.is_read_only
+            && (!self.disk.is_stalled || self.is_sole_voter())
     }
 
     /// Whether this replica is a voter in the latest or the committed configuration. Until its removal is committed, its
@@ -127,8 +135,8 @@ impl Replica {
             }
         }
         if is_pre_vote {
-            let flagged = self.counts_as_flagged();
-            self.count_vote(self.me.node, flagged);
+            let may_have_lost_entries = self.counts_as_lossy();
+            self.count_vote(self.me.node, may_have_lost_entries);
         } else if self.has_mutation(Mutation::CountUnsynced) {
             self.count_own_vote();
         }
@@ -147,17 +155,17 @@ impl Replica {
     /// Counts the candidate's own vote once it is synced, like any other.
     pub(super) fn count_own_vote(&mut self) {
         let is_stored = self.is_state_stored();
-        let flagged = self.counts_as_flagged();
+        let may_have_lost_entries = self.counts_as_lossy();
         if let Role::Candidate(tally) = &self.role
             && !tally.is_pre_vote
             && (is_stored || self.has_mutation(Mutation::CountUnsynced))
         {
-            self.count_vote(self.me.node, flagged);
+            self.count_vote(self.me.node, may_have_lost_entries);
         }
     }
 
-    fn counts_as_flagged(&self) -> bool {
-        self.state.flagged && !self.has_mutation(Mutation::ForgetAmnesia)
+    fn counts_as_lossy(&self) -> bool {
+        self.state.may_have_lost_entries && !self.has_mutation(Mutation::IgnorePossibleLoss)
     }
 
     pub(super) fn handle_vote_request(
@@ -175,9 +183,9 @@ impl Replica {
             // Neither respond nor adopt the term, so that the candidate cannot disrupt the leader.
             return;
         }
-        // A replica whose state has diverged (`void`) skips the log comparison. Its vote counts only in a unanimous election
+        // A replica whose state has diverged skips the log comparison. Its vote counts only in a unanimous election
         // (rule 9).
-        let may_win = self.state.void || last >= self.log.last();
+        let may_win = self.state.has_diverged || last >= self.log.last();
         if is_pre_vote {
             let granted = may_win && term > self.state.term && !self.is_read_only;
             return self.send_vote_response(message.from, term, true, granted);
@@ -218,7 +226,7 @@ impl Replica {
             request_term: term,
             is_pre_vote,
             granted,
-            flagged: self.counts_as_flagged() || self.state.void,
+            may_have_lost_entries: self.counts_as_lossy() || self.state.has_diverged,
         };
         self.send(to, response);
     }
@@ -229,7 +237,7 @@ impl Replica {
         term: Term,
         is_pre_vote: bool,
         granted: bool,
-        flagged: bool,
+        may_have_lost_entries: bool,
     ) {
         let Role::Candidate(tally) = &self.role else {
             return;
@@ -238,7 +246,7 @@ impl Replica {
             return;
         }
         if granted {
-            self.count_vote(from.node, flagged);
+            self.count_vote(from.node, may_have_lost_entries);
         } else if !is_pre_vote {
             self.schedule_fast_retry();
         }
@@ -259,18 +267,18 @@ impl Replica {
         self.election_deadline_ms = self.election_deadline_ms.min(now_ms + delay_ms);
     }
 
-    fn count_vote(&mut self, voter: NodeId, flagged: bool) {
+    fn count_vote(&mut self, voter: NodeId, may_have_lost_entries: bool) {
         let Role::Candidate(tally) = &mut self.role else {
             return;
         };
-        tally.granted.insert(voter, flagged);
+        tally.granted.insert(voter, may_have_lost_entries);
         let (granted, is_pre_vote) = (&tally.granted, tally.is_pre_vote);
         let configuration = self.log.configuration();
-        let has_unflagged_vote = |member: Member| granted.get(&member.node) == Some(&false);
+        let has_intact_vote = |member: Member| granted.get(&member.node) == Some(&false);
         let has_vote = |member: Member| granted.contains_key(&member.node);
         let by_majority = self.options.has_mutation(Mutation::ElectByMajority)
-            && configuration.has_majority(has_unflagged_vote);
-        let by_quorum = configuration.has_election_quorum(has_unflagged_vote) || by_majority;
+            && configuration.has_majority(has_intact_vote);
+        let by_quorum = configuration.has_election_quorum(has_intact_vote) || by_majority;
         // A unanimous vote counts even with replicas that may have lost entries: no other replica can have those entries.
         let by_all = configuration.is_unanimous(has_vote);
         if !by_quorum && !by_all {
@@ -384,8 +392,14 @@ impl Replica {
                 request_term,
                 is_pre_vote,
                 granted,
-                flagged,
-            } => self.handle_vote_response(from, request_term, is_pre_vote, granted, flagged),
+                may_have_lost_entries,
+            } => self.handle_vote_response(
+                from,
+                request_term,
+                is_pre_vote,
+                granted,
+                may_have_lost_entries,
+            ),
             Body::Append(append) => self.handle_append(from, append),
             Body::Report(report) => self.handle_report(from, &report),
             Body::SnapshotPart(part) => self.handle_part(from, *part),

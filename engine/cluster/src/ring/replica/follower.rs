@@ -35,7 +35,7 @@ pub(super) struct FollowerState {
     pub nonce: Option<u64>,
     /// The index that must be durable before the replica counts towards quorums again. Set once the leader has echoed the
     /// nonce.
-    pub clear_flag_at: Option<Index>,
+    pub clear_loss_flag_at: Option<Index>,
     pub incoming: Option<IncomingSnapshot>,
 }
 
@@ -51,7 +51,7 @@ impl FollowerState {
             unreported_bytes: 0,
             leader_commit: 0,
             nonce,
-            clear_flag_at: None,
+            clear_loss_flag_at: None,
             incoming: None,
         }
     }
@@ -74,7 +74,7 @@ impl FollowerState {
         self.matched = 0;
         self.round = 0;
         self.needs_report = false;
-        self.clear_flag_at = None;
+        self.clear_loss_flag_at = None;
         if !self.is_installing() {
             self.incoming = None;
         }
@@ -121,7 +121,7 @@ impl Replica {
         self.follow(from);
         self.following.round = self.following.round.max(append.round);
         self.following.leader_commit = append.commit;
-        if self.state.void {
+        if self.state.has_diverged {
             return self.report_mismatch(append.prev.index, 0, true);
         }
         if let Err(match_hint) = self.check_log_match(&append) {
@@ -235,7 +235,7 @@ impl Replica {
         });
         self.emit_records();
         self.record_lost_writes(lost, last_common);
-        self.state.void = true;
+        self.state.has_diverged = true;
         self.record_state();
         self.following.matched = 0;
     }
@@ -250,24 +250,24 @@ impl Replica {
             self.emit_records();
             self.record_lost_writes(lost, last_common);
         }
-        self.state.void = true;
-        self.flag_possible_loss();
+        self.state.has_diverged = true;
+        self.mark_lossy();
         self.following.matched = 0;
     }
 
     /// Stops leading, campaigning and counting towards quorums, because the store has lost state that this replica had
     /// reported as durable.
-    pub(super) fn flag_rolled_back(&mut self) {
+    pub(super) fn handle_rollback(&mut self) {
         self.step_down("its data directory was rolled back");
-        self.flag_possible_loss();
+        self.mark_lossy();
     }
 
     /// Records that this replica may have lost log entries, which excludes it from quorums (rule 9).
-    fn flag_possible_loss(&mut self) {
-        self.state.flagged = true;
+    fn mark_lossy(&mut self) {
+        self.state.may_have_lost_entries = true;
         self.record_state();
         self.following.nonce = Some(self.rng.next());
-        self.following.clear_flag_at = None;
+        self.following.clear_loss_flag_at = None;
     }
 
     pub(super) fn record_lost_writes(&mut self, mut entries: Vec<Arc<Entry>>, last_common: LogId) {
@@ -282,7 +282,7 @@ impl Replica {
 
     /// Adopts the commit index of the current term's leader.
     pub(super) fn handle_commit(&mut self, upto: Index) {
-        if !self.is_leader() && !self.state.void {
+        if !self.is_leader() && !self.state.has_diverged {
             self.commit_upto(upto.min(self.following.matched));
         }
     }
@@ -329,19 +329,23 @@ impl Replica {
     fn handle_nonce_echo(&mut self, echo: Option<(u64, Index)>) {
         if let (Some(expected), Some((nonce, last))) = (self.following.nonce, echo)
             && expected == nonce
-            && self.following.clear_flag_at.is_none()
+            && self.following.clear_loss_flag_at.is_none()
         {
-            self.following.clear_flag_at = Some(last);
+            self.following.clear_loss_flag_at = Some(last);
         }
-        self.maybe_clear_flag();
+        self.maybe_clear_loss_flag();
     }
 
-    pub(super) fn maybe_clear_flag(&mut self) {
+    pub(super) fn maybe_clear_loss_flag(&mut self) {
         let stored = self.appends.stored().min(self.following.matched);
-        if self.following.clear_flag_at.is_some_and(|at| stored >= at) {
+        if self
+            .following
+            .clear_loss_flag_at
+            .is_some_and(|at| stored >= at)
+        {
             self.following.nonce = None;
-            self.following.clear_flag_at = None;
-            self.state.flagged = false;
+            self.following.clear_loss_flag_at = None;
+            self.state.may_have_lost_entries = false;
             self.record_state();
             self.trace(|| Event::LossFlagCleared);
         }
@@ -349,7 +353,7 @@ impl Replica {
 
     /// Reports newly durable entries, so that the leader can count them.
     pub(super) fn report_stored(&mut self) {
-        self.maybe_clear_flag();
+        self.maybe_clear_loss_flag();
         let is_all_durable =
             self.records.is_empty() && self.appends.outstanding_since_ms().is_none();
         if self.following.needs_report && self.following.leader.is_some() {
@@ -404,7 +408,7 @@ impl Replica {
         stored: Index,
         mismatch: Option<LogMismatch>,
     ) -> FollowerReport {
-        let reports_nonce = !self.has_mutation(Mutation::ForgetAmnesia);
+        let reports_nonce = !self.has_mutation(Mutation::IgnorePossibleLoss);
         FollowerReport {
             stored,
             mismatch,

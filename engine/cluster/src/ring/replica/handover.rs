@@ -92,7 +92,7 @@ impl Replica {
 
     pub(super) fn is_reachable(&self, follower: &FollowerProgress) -> bool {
         let cutoff_ms = self.silence_cutoff_ms();
-        matches!(follower.last_seen_ms, Some(seen_ms) if seen_ms + follower.slack_ms >= cutoff_ms)
+        matches!(follower.last_seen_ms, Some(seen_ms) if seen_ms + follower.timeout_extension_ms >= cutoff_ms)
     }
 
     /// Requests that the successor campaign, once it has all entries and no write is pending. On a stalled disk the writes
@@ -131,7 +131,7 @@ impl Replica {
     /// Campaigns at the leader's request.
     pub(super) fn handle_handover(&mut self, from: Member) {
         // Releases before 0.2.0 cannot decode this response, and would accept no writes until the handover times out.
-        if (self.is_stopping || self.disk.is_stalled) && self.is_upgraded {
+        if (self.is_stopping || self.disk.is_stalled) && self.supports_semantics_v4 {
             return self.send(from, Body::HandoverDeclined);
         }
         if self.may_campaign() && self.is_fit_to_lead() && !self.is_leader() {

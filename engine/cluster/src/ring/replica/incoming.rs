@@ -63,7 +63,7 @@ impl Replica {
             self.mark_diverged(LogId::default(), self.log.base().index + 1);
         }
         let at = part.head.at;
-        if !self.state.void && self.covers_snapshot(at, &part) {
+        if !self.state.has_diverged && self.covers_snapshot(at, &part) {
             self.following.matched = self.following.matched.max(at.index);
             self.commit_upto(at.index);
             return self.report_stored_now();
@@ -116,7 +116,7 @@ impl Replica {
     /// machines undoes a commit, after which the leader may have too few entries to reveal the conflict by an append.
     fn is_applied_entry_lost(&self, part: &SnapshotPart) -> bool {
         let leader_term = term_at_index(&part.terms, self.applied.index);
-        !self.state.void
+        !self.state.has_diverged
             && self.log.configuration().writes_survive()
             && leader_term.is_some_and(|term| term != self.applied.term)
     }
@@ -134,7 +134,7 @@ impl Replica {
 
     /// If the quorums allow lost writes (W + E <= N), records the local entries that a snapshot discards as lost (rule 10).
     fn record_snapshot_losses(&mut self, part: &SnapshotPart) {
-        if self.log.configuration().writes_survive() || self.state.void {
+        if self.log.configuration().writes_survive() || self.state.has_diverged {
             return;
         }
         let last_common = self.log.last_common(&part.terms, Index::MAX);
@@ -158,7 +158,7 @@ impl Replica {
                 incoming.is_installing = true;
                 let head = incoming.head.clone();
                 let state = HardState {
-                    void: false,
+                    has_diverged: false,
                     ..self.state
                 };
                 self.emit_records();
@@ -188,7 +188,7 @@ impl Replica {
         self.clock = None;
         self.appends.reset(at.index);
         self.at_risk_from = Index::MAX;
-        self.state.void = false;
+        self.state.has_diverged = false;
         self.commit = at.index;
         self.applying = at.index;
         self.applied = at;
@@ -198,7 +198,7 @@ impl Replica {
         self.following.needs_report = false;
         self.trace(|| Event::SnapshotInstalled { at });
         self.configuration_changed();
-        self.maybe_clear_flag();
+        self.maybe_clear_loss_flag();
         self.report_stored_now();
         // Read index responses that arrived during the installation were dropped.
         self.resend_read_requests();

@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 
 use super::catch_up::UnappliedWindow;
-use super::gate::WriteGate;
 use super::handover::{Eligibility, Handover};
 use super::reads::ReadRounds;
 use super::scrub::ScrubDigests;
 use super::snapshots::OutgoingSnapshot;
 use super::voter_clocks::{FollowerClock, VoterClocks};
+use super::write_pause::WritePause;
 use super::writes::PendingWrites;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, Outcome};
@@ -29,7 +29,7 @@ pub(super) struct Leadership {
     /// Whether the range's clock has been initialised. Until then, new entries repeat the previous entry's timestamp.
     pub has_set_clock: bool,
     pub writes: PendingWrites,
-    pub gate: Option<WriteGate>,
+    pub write_pause: Option<WritePause>,
     pub read_rounds: ReadRounds,
     pub next_heartbeat_ms: u64,
     pub next_placement_check_ms: u64,
@@ -73,7 +73,7 @@ pub(super) struct FollowerProgress {
     /// The time of the follower's last response in this term.
     pub last_seen_ms: Option<u64>,
     /// Extra time that the follower has to respond while a large value is in transit.
-    pub slack_ms: u64,
+    pub timeout_extension_ms: u64,
     /// The time of the follower's last message from a newer term, which this leader cannot persist.
     pub newer_term_seen_ms: Option<u64>,
     /// The newest heartbeat round that the follower has acknowledged.
@@ -87,7 +87,7 @@ pub(super) struct FollowerProgress {
     pub has_declined: bool,
     pub eligibility: Eligibility,
     /// The newest heartbeat round in which the follower reported that it may have lost log entries.
-    pub flagged_round: u64,
+    pub last_lossy_round: u64,
     /// The last `nonce` that was echoed to the follower, and the log's last index at that time.
     pub nonce_echo: Option<(u64, Index)>,
     /// The follower's wall clock minus the leader's.
@@ -130,7 +130,7 @@ impl FollowerProgress {
             is_catching_up: false,
             last_sent_ms: 0,
             last_seen_ms: None,
-            slack_ms: 0,
+            timeout_extension_ms: 0,
             newer_term_seen_ms: None,
             round: 0,
             applied: 0,
@@ -138,7 +138,7 @@ impl FollowerProgress {
             is_read_only: false,
             has_declined: false,
             eligibility: Eligibility::Fit,
-            flagged_round: 0,
+            last_lossy_round: 0,
             nonce_echo: None,
             skew_ms: 0,
             clock: FollowerClock::default(),
@@ -157,19 +157,19 @@ impl FollowerProgress {
 }
 
 impl Replica {
-    pub(super) fn become_leader(&mut self, by_flagged: bool) {
+    pub(super) fn become_leader(&mut self, by_lossy_votes: bool) {
         let last = self.log.last();
         let term = self.state.term;
-        if self.state.flagged {
+        if self.state.may_have_lost_entries {
             // This replica may have lost entries, but it has the most up-to-date log of all voters, so it counts again.
             // Entries that no replica has are lost, and are reported.
-            self.state.flagged = false;
+            self.state.may_have_lost_entries = false;
             self.record_state();
         }
         self.trace(|| Event::Elected {
             term,
             last,
-            by_flagged,
+            by_lossy_votes,
         });
         let now_ms = self.now.monotonic_ms;
         let recovered = self.recovery_request.take();
@@ -181,7 +181,7 @@ impl Replica {
             clocks: VoterClocks::polling(now_ms + self.options.election_ms),
             has_set_clock: false,
             writes: PendingWrites::default(),
-            gate: None,
+            write_pause: None,
             read_rounds: ReadRounds::default(),
             next_heartbeat_ms: now_ms,
             next_placement_check_ms: now_ms + 1000,
@@ -234,7 +234,8 @@ impl Replica {
         };
         let skips_step_down = self.has_mutation(Mutation::NeverStepDown) || self.was_paused;
         // A sole voter remains leader: no other replica could take over, and pending requests would get an unknown outcome.
-        let is_hanging = self.has_append_older_than(self.options.append_timeout_ms + self.slack_ms);
+        let is_hanging =
+            self.has_append_older_than(self.options.append_timeout_ms + self.timeout_extension_ms);
         if is_hanging && !self.is_sole_voter() && !self.is_read_only_leader() && !skips_step_down {
             return self.step_down("its own append is outstanding");
         }
@@ -265,7 +266,8 @@ impl Replica {
     pub(super) fn is_confirmed(&self, leadership: &Leadership) -> bool {
         let cutoff_ms = self.silence_cutoff_ms();
         let is_recent = |follower: &FollowerProgress| {
-            follower.last_seen_ms.unwrap_or(leadership.since_ms) + follower.slack_ms >= cutoff_ms
+            follower.last_seen_ms.unwrap_or(leadership.since_ms) + follower.timeout_extension_ms
+                >= cutoff_ms
         };
         let follows = |member: Member| {
             member.node == self.me.node || leadership.progress(member).is_some_and(is_recent)
@@ -292,8 +294,8 @@ impl Replica {
         // A follower does not campaign in the same term again. Any matched index referred to another leader's log.
         self.following.begin_term();
         self.track_undecided(leadership.writes);
-        if let Some(gate) = leadership.gate {
-            self.release_waiters(gate);
+        if let Some(pause) = leadership.write_pause {
+            self.release_waiters(pause);
         }
         if let Some((_, request)) = leadership.change {
             self.reply(request, Outcome::Unknown);

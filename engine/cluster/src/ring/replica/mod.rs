@@ -1,10 +1,10 @@
 //! One replica of a range: the replication protocol as a state machine without I/O.
 //!
 //! A replica is a follower, a candidate or the leader. Each file covers one concern: `election`, `follower`, `leadership`,
-//! `replication` and `catch_up` (the leader's side), `writes`, `gate` (write admission), `reads`, `snapshots` and
-//! `incoming`, `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` lets the driver
-//! bypass Raft for a range with a single replica. `assertions` guards the commit index and the vote in every build, and
-//! `invariants` checks the whole state in tests and the simulator.
+//! `replication` and `catch_up` (the leader's side), `writes`, `write_pause`, `reads`, `snapshots` and `incoming`,
+//! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` lets the driver bypass Raft
+//! for a range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants`
+//! checks the whole state in tests and the simulator.
 //!
 //! Each step buffers log records. [`Replica::flush`] emits them after a batch of inputs, so that many writes share one
 //! append and one message to each follower.
@@ -19,10 +19,10 @@ mod clock;
 mod disk;
 mod election;
 mod follower;
-mod gate;
 mod handover;
 mod incoming;
 mod ownership;
+mod write_pause;
 // Omitted from the WebAssembly modules, which have a size budget.
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
@@ -114,9 +114,9 @@ pub struct Replica {
     /// The clock for key expiry: maintained locally by a leader, and otherwise as the leader last reported it.
     clock: Option<ClockReading>,
     /// Whether every member supports semantics version 4 (release 0.2.0).
-    is_upgraded: bool,
+    supports_semantics_v4: bool,
     /// Timeout extension while a large value is in transit: of a follower's election timeout, or a leader's append timeout.
-    slack_ms: u64,
+    timeout_extension_ms: u64,
 
     state: HardState,
     log: MemoryLog,
@@ -224,7 +224,7 @@ impl Replica {
         }
         let last = log.last().index;
         let mut rng = Random::new(seed);
-        let following = FollowerState::new(state.flagged.then(|| rng.next()));
+        let following = FollowerState::new(state.may_have_lost_entries.then(|| rng.next()));
         let reads = ClientReads::new(rng.next());
         let mut replica = Self {
             id: range,
@@ -233,8 +233,8 @@ impl Replica {
             rng,
             now: Now::default(),
             clock: None,
-            is_upgraded: false,
-            slack_ms: 0,
+            supports_semantics_v4: false,
+            timeout_extension_ms: 0,
             state,
             log,
             appends: AppendTracker::new(last),
@@ -335,17 +335,17 @@ impl Replica {
                 self.disk.rejects_writes = rejects_writes;
                 self.check_disk();
             }
-            Input::RolledBack => self.flag_rolled_back(),
+            Input::RolledBack => self.handle_rollback(),
             Input::Propose {
                 request,
                 ref payloads,
                 ..
-            } if self.is_gate_closed() => {
+            } if self.are_writes_paused() => {
                 let bytes = payloads.iter().map(Bytes::len).sum();
-                self.wait_at_gate(request, input, bytes)
+                self.defer_write(request, input, bytes)
             }
-            Input::AdvanceClock { request } if self.is_gate_closed() => {
-                self.wait_at_gate(request, input, 0)
+            Input::AdvanceClock { request } if self.are_writes_paused() => {
+                self.defer_write(request, input, 0)
             }
             Input::Propose {
                 request,
@@ -353,14 +353,14 @@ impl Replica {
                 min_replicas,
                 deadline_ms,
             } => self.propose(request, payloads, min_replicas, deadline_ms),
-            Input::CloseGate { request } => self.close_gate(request),
+            Input::PauseWrites { request } => self.pause_writes(request),
             Input::CommitExclusive {
                 request,
                 payload,
                 min_replicas,
                 deadline_ms,
             } => self.commit_exclusive(request, payload, min_replicas, deadline_ms),
-            Input::OpenGate => self.open_gate(),
+            Input::ResumeWrites => self.resume_writes(),
             Input::Read { request, level } => self.read(request, level),
             Input::AdvanceClock { request } => self.advance_log_time(request),
             Input::StepClockBack(swept) => self.step_back(swept),
@@ -397,10 +397,12 @@ impl Replica {
         let now_ms = self.now.monotonic_ms;
         if self.is_leader() {
             self.tick_leader();
-        } else if now_ms >= self.election_deadline_ms + self.slack_ms && !self.was_paused {
+        } else if now_ms >= self.election_deadline_ms + self.timeout_extension_ms
+            && !self.was_paused
+        {
             self.on_election_timeout();
         }
-        self.expire_gate();
+        self.expire_write_pause();
         self.expire_undecided();
         let timeout_ms = self.options.read_timeout_ms;
         self.reads.expire(now_ms, timeout_ms, &mut self.out);
@@ -523,7 +525,7 @@ impl Replica {
 pub(super) fn request_of(input: &Input) -> Option<RequestId> {
     match input {
         Input::Propose { request, .. }
-        | Input::CloseGate { request }
+        | Input::PauseWrites { request }
         | Input::CommitExclusive { request, .. }
         | Input::Read { request, .. }
         | Input::AdvanceClock { request }

@@ -14,7 +14,7 @@ pub enum Mutation {
     /// Rule 5: a leader serves reads without confirming its leadership.
     ReadUnconfirmed,
     /// Rule 6: a leader that steps down reports its pending writes as rejected.
-    CallItNotWritten,
+    RejectPendingWrites,
     /// Rule 6: a node retries its forwarded requests although their ids (receipts) appear in the log.
     IgnoreReceipts,
     /// Rule 7: a leader does not step down when it loses its quorum.
@@ -24,7 +24,7 @@ pub enum Mutation {
     /// Rule 8: messages from and to other incarnations are accepted.
     IgnoreIncarnation,
     /// Rule 9: a replica that may have lost entries still votes and counts towards quorums.
-    ForgetAmnesia,
+    IgnorePossibleLoss,
     /// Rule 10: a diverged replica keeps its state, and continues after the common prefix of the logs.
     KeepDiverged,
     /// Rule 11: entries are timestamped with the host's wall clock.
@@ -40,7 +40,7 @@ pub enum Mutation {
     /// Rule 13: a snapshot is merged into the existing state.
     MergeSnapshot,
     /// Rule 14: scripts run as soon as write admission is paused, before the earlier entries are applied.
-    FenceUndrained,
+    RunBeforeDrain,
     /// Rule 16: a node whose disk has stalled keeps leading.
     IgnoreStall,
     /// Rule 16: a node that is cut off from a leader counts as ready.
@@ -73,12 +73,12 @@ impl Mutation {
         Self::CommitOlderTerms,
         Self::ApplyUncommitted,
         Self::ReadUnconfirmed,
-        Self::CallItNotWritten,
+        Self::RejectPendingWrites,
         Self::IgnoreReceipts,
         Self::NeverStepDown,
         Self::ChangeAtOnce,
         Self::IgnoreIncarnation,
-        Self::ForgetAmnesia,
+        Self::IgnorePossibleLoss,
         Self::KeepDiverged,
         Self::TrustWallClock,
         Self::IgnoreClockSteps,
@@ -86,7 +86,7 @@ impl Mutation {
         Self::StepBackUnswept,
         Self::RunAhead,
         Self::MergeSnapshot,
-        Self::FenceUndrained,
+        Self::RunBeforeDrain,
         Self::IgnoreStall,
         Self::ReadyWhenCutOff,
         Self::AppendLate,
@@ -109,10 +109,10 @@ impl Mutation {
             Self::CommitOlderTerms => 3,
             Self::ApplyUncommitted => 4,
             Self::ReadUnconfirmed => 5,
-            Self::CallItNotWritten | Self::IgnoreReceipts => 6,
+            Self::RejectPendingWrites | Self::IgnoreReceipts => 6,
             Self::NeverStepDown => 7,
             Self::ChangeAtOnce | Self::IgnoreIncarnation => 8,
-            Self::ForgetAmnesia => 9,
+            Self::IgnorePossibleLoss => 9,
             Self::KeepDiverged => 10,
             Self::TrustWallClock
             | Self::IgnoreClockSteps
@@ -120,7 +120,7 @@ impl Mutation {
             | Self::StepBackUnswept => 11,
             Self::RunAhead => 12,
             Self::MergeSnapshot => 13,
-            Self::FenceUndrained => 14,
+            Self::RunBeforeDrain => 14,
             Self::IgnoreStall | Self::ReadyWhenCutOff => 16,
             Self::AppendLate | Self::IgnoreHangUp => 17,
             Self::AdmitCopies => 18,

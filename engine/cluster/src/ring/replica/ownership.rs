@@ -79,7 +79,7 @@ impl Replica {
         let last = self.log.last();
         // Write admission must not be paused: the driver's direct writes would bypass it.
         let is_idle = self.records.is_empty()
-            && leadership.gate.is_none()
+            && leadership.write_pause.is_none()
             && self.undecided.is_empty()
             && self.applied == last
             && self.commit == last.index

@@ -119,7 +119,7 @@ impl Replica {
 
     fn is_only_member(&self) -> bool {
         let (_, committed) = self.log.configuration_at(self.commit);
-        !self.state.void
+        !self.state.has_diverged
             && self.is_sole_voter()
             && committed.has_one_member()
             && committed == self.log.configuration()

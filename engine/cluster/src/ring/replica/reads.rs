@@ -171,7 +171,7 @@ impl ReadRounds {
 
 impl Replica {
     pub(super) fn read(&mut self, request: RequestId, level: ReadLevel) {
-        if self.state.void {
+        if self.state.has_diverged {
             return self.reply(request, Outcome::Rejected(Rejection::Void));
         }
         match level {
@@ -242,7 +242,8 @@ impl Replica {
         let Some(&ReadBatch { min_replicas, .. }) = self.reads.awaiting_index.get(&token) else {
             return;
         };
-        let confirms = self.is_upgraded && !self.state.flagged && !self.is_read_only;
+        let confirms =
+            self.supports_semantics_v4 && !self.state.may_have_lost_entries && !self.is_read_only;
         self.send_to_leader(match confirms {
             true => Body::ConfirmingIndexRequest {
                 token,

@@ -28,7 +28,7 @@ impl Replica {
         self.trace(|| Event::Recovered { last });
         let skipped = MIN_SKIPPED_TERMS + self.rng.below(MIN_SKIPPED_TERMS);
         self.set_vote(self.state.term + skipped, Some(self.me.node));
-        (self.state.flagged, self.state.void) = (false, false);
+        (self.state.may_have_lost_entries, self.state.has_diverged) = (false, false);
         self.record_state();
         // The entry shares an append with the vote, and takes effect first, so no other node's vote is needed.
         self.push(Arc::new(Entry {

@@ -274,13 +274,13 @@ impl Replica {
         if follower.member != from && !ignores_incarnation {
             return;
         }
-        let was_flagged = follower.nonce.is_some();
-        if was_flagged && report.nonce.is_none() && report.round <= follower.flagged_round {
+        let was_lossy = follower.nonce.is_some();
+        if was_lossy && report.nonce.is_none() && report.round <= follower.last_lossy_round {
             // Ignore a delayed response from before the follower lost entries. It may claim entries that are now gone.
             return;
         }
         if report.nonce.is_some() {
-            follower.flagged_round = follower.flagged_round.max(report.round);
+            follower.last_lossy_round = follower.last_lossy_round.max(report.round);
         }
         follower.last_seen_ms = Some(now_ms);
         follower.round = follower.round.max(report.round);
@@ -349,11 +349,11 @@ impl Replica {
             return self.begin_snapshot(node);
         }
         // The follower has lost stored entries in a machine crash, or in a data directory rollback that no member detected.
-        let is_unflagged_loss = report.nonce.is_none()
+        let is_unreported_loss = report.nonce.is_none()
             && report.round > follower.stored_round
             && mismatch.match_hint < mismatch.prev_index
             && mismatch.prev_index <= follower.stored;
-        if report.nonce.is_some() || is_unflagged_loss {
+        if report.nonce.is_some() || is_unreported_loss {
             follower.stored = follower.stored.min(mismatch.match_hint);
         }
         let next = (mismatch.match_hint + 1).max(follower.stored + 1);
@@ -364,7 +364,7 @@ impl Replica {
             follower.inflight.clear();
             follower.mode = ReplicationMode::Probe { sent: false };
         }
-        if is_unflagged_loss {
+        if is_unreported_loss {
             self.emit_event(Event::EntriesLost { node });
         }
     }

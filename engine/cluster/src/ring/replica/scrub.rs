@@ -73,7 +73,7 @@ impl Replica {
     /// Returns the next span of keys to compare, and the message that requests its digest. Releases before 0.2.0 compare the
     /// whole range.
     fn next_span(&self, at: Index) -> (ScrubSpan, Body) {
-        if !self.is_upgraded {
+        if !self.supports_semantics_v4 {
             return (ScrubSpan::ALL, Body::Scrub { at });
         }
         let span = ScrubSpan {
@@ -84,7 +84,7 @@ impl Replica {
     }
 
     pub(super) fn handle_scrub_request(&mut self, index: Index, span: ScrubSpan) {
-        if !self.is_leader() && !self.state.void && index > self.applying {
+        if !self.is_leader() && !self.state.has_diverged && index > self.applying {
             let term = self.state.term;
             // If this replica becomes leader, its scrubs continue from this key.
             self.scrubs.from = span.from.clone();
@@ -105,7 +105,7 @@ impl Replica {
     pub(super) fn on_digest_computed(&mut self, at: Index, digest: u64, next: Bytes) {
         let term = self.state.term;
         let in_progress = self.scrubs.in_progress.take_if(|id| id.index == at);
-        let Some(id) = in_progress.filter(|id| id.term == term && !self.state.void) else {
+        let Some(id) = in_progress.filter(|id| id.term == term && !self.state.has_diverged) else {
             return;
         };
         if let Role::Leader(leadership) = &mut self.role {
@@ -202,7 +202,7 @@ impl Replica {
     pub(super) fn handle_replace(&mut self, at: Index) {
         let reported = self.scrubs.reported.take_if(|id| id.index == at);
         let is_current_term = reported.is_some_and(|id| id.term == self.state.term);
-        if is_current_term && !self.is_leader() && !self.state.void {
+        if is_current_term && !self.is_leader() && !self.state.has_diverged {
             // The replica may have started to campaign since it sent its digest, and a corrupt replica must not lead.
             self.role = Role::Follower;
             self.mark_corrupt();

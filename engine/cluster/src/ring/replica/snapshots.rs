@@ -123,7 +123,7 @@ impl Replica {
     /// Requests a read of the next part, if the window is not full. Releases before 0.2.0 drop parts that arrive out of
     /// order, so their window is one part.
     fn read_next_part(&mut self, id: u64) {
-        let window = match self.is_upgraded {
+        let window = match self.supports_semantics_v4 {
             true => MAX_INFLIGHT_PARTS,
             false => 1,
         };

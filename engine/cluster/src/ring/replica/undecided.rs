@@ -32,7 +32,7 @@ impl Replica {
             // If the quorums allow lost writes, a committed entry may be lost, and an overwritten one may still be
             // committed.
             let is_decidable = configuration.writes_survive() && commit_suffices;
-            if self.has_mutation(Mutation::CallItNotWritten) {
+            if self.has_mutation(Mutation::RejectPendingWrites) {
                 let outcome = Outcome::Rejected(Rejection::TooFewReplicas);
                 self.reply(pending.request, outcome);
             } else if is_decidable {

@@ -10,17 +10,21 @@ use crate::ring::replica::RecoveredReplica;
 use trilith_store::Result;
 use trilith_store::ranges::{EntryMeta, LOSS_FLAG, LogOperation, StoredHardState, StoredRange};
 
-/// The bit in the stored flags for [`HardState::void`]: the replica has diverged from the leader's log.
-const VOID: u32 = 2;
+/// The bit in the stored flags for [`HardState::has_diverged`]: the replica has diverged from the leader's log.
+const DIVERGED_FLAG: u32 = 2;
 
 pub(super) fn stored_hard_state(state: &HardState) -> StoredHardState {
-    let flagged = if state.flagged { LOSS_FLAG } else { 0 };
-    let void = if state.void { VOID } else { 0 };
+    let loss = if state.may_have_lost_entries {
+        LOSS_FLAG
+    } else {
+        0
+    };
+    let diverged = if state.has_diverged { DIVERGED_FLAG } else { 0 };
     StoredHardState {
         version: 0,
         term: state.term,
         vote: state.vote.map(|node| node.0),
-        flags: flagged | void,
+        flags: loss | diverged,
     }
 }
 
@@ -28,8 +32,8 @@ fn hard_state(stored: &StoredHardState) -> HardState {
     HardState {
         term: stored.term,
         vote: stored.vote.map(NodeId),
-        flagged: stored.flags & LOSS_FLAG != 0,
-        void: stored.flags & VOID != 0,
+        may_have_lost_entries: stored.flags & LOSS_FLAG != 0,
+        has_diverged: stored.flags & DIVERGED_FLAG != 0,
     }
 }
 

@@ -14,8 +14,8 @@ mod backup;
 mod deferred;
 mod encode;
 mod expiring_hashes;
-mod holds;
 pub(super) mod incoming;
+mod key_locks;
 mod keys;
 mod lost;
 mod measure;
@@ -109,7 +109,7 @@ struct Inner<S: Storage, R: Runtime> {
     /// The maximum WAL bytes by which a follower may lag and still catch up from the log.
     wal_retention: AtomicU64,
     replay: replay::ReplayState,
-    holds: holds::Holds,
+    key_locks: key_locks::KeyLockTable,
     searches: searches::RecentSearches,
     /// Held while the expiring hashes of a range are counted.
     count_lock: FifoLock,
@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             storage,
             incoming: Mutex::new(incoming.into_iter().collect()),
             lost: Arc::default(),
-            holds: holds::Holds::default(),
+            key_locks: key_locks::KeyLockTable::default(),
             space_waiters: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
@@ -228,8 +228,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     #[inline]
-    pub(crate) fn key_holds(&self) -> &holds::Holds {
-        &self.inner.holds
+    pub(crate) fn key_locks(&self) -> &key_locks::KeyLockTable {
+        &self.inner.key_locks
     }
 
     /// The oldest I/O operation in progress on the store's own files.

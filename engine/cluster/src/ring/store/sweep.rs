@@ -75,13 +75,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// As [`Self::next_removals`], for expired keys and fields only. Removing fields from a locked key forces the lock's
-    /// owner to recompute its result, so callers that can wait set `skip_held`.
+    /// owner to recompute its result, so callers that can wait set `skip_locked`.
     pub(crate) async fn next_expirations(
         &self,
         range: RangeId,
         cursor: &mut SweepCursor,
         now_ms: u64,
-        skip_held: bool,
+        skip_locked: bool,
     ) -> Result<SweepBatch> {
         let range = data_range_number(range)?;
         let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         {
             let namespace = Namespace { range, database };
             let (due, later_ms) = self
-                .hashes_with_expired_fields(namespace, cursor, now_ms, skip_held)
+                .hashes_with_expired_fields(namespace, cursor, now_ms, skip_locked)
                 .await?;
             if !due.is_empty() {
                 payloads.push(expire_fields_payload(self.limits(), database, &due));
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         namespace: Namespace,
         cursor: &mut SweepCursor,
         now_ms: u64,
-        skip_held: bool,
+        skip_locked: bool,
     ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
         let (prefix, end) = field_deadline_index_bounds(namespace);
         let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             if deadline_ms > now_ms {
                 return Ok((found, next_ms.or(Some(deadline_ms))));
             }
-            if skip_held && self.key_holds().owner_of(key).is_some() {
+            if skip_locked && self.key_locks().owner_of(key).is_some() {
                 cursor.skipped_ms = Some(deadline_ms.min(cursor.skipped_ms.unwrap_or(u64::MAX)));
                 continue;
             }
@@ -185,7 +185,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         {
             index_key.clone_into(start);
             let sweep = match self.stamp_of(first).await? {
-                Some(stamp) if self.key_holds().has_owner(stamp.owner) => continue,
+                Some(stamp) if self.key_locks().has_owner(stamp.owner) => continue,
                 // The value was abandoned while it was being written. Remove its progress record first: until then, a
                 // delayed write could add chunks that this scan would miss.
                 Some(_) => Sweep {
@@ -220,7 +220,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             && let Some(marker) = markers.next_live_key().await?
         {
             if let [database, key @ ..] = &marker[first.len()..]
-                && self.key_holds().owner_of(key).is_none()
+                && self.key_locks().owner_of(key).is_none()
             {
                 payloads.push(prune_payload(self.limits(), *database, key));
             }

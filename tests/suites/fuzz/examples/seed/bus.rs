@@ -162,7 +162,7 @@ fn body(random: &mut Random) -> Body {
             request_term: last.term,
             is_pre_vote: random.below(2) == 0,
             granted: random.below(2) == 0,
-            flagged: random.below(2) == 0,
+            may_have_lost_entries: random.below(2) == 0,
         },
         3 => Body::Report(FollowerReport {
             stored: index,

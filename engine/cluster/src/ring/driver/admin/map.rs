@@ -219,10 +219,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             return None;
         }
         let supported_by: Vec<NodeId> = self.cluster.map()?.members.keys().copied().collect();
-        let is_upgraded = |&node: &NodeId| {
+        let supports_latest = |&node: &NodeId| {
             node == self.env.id || self.env.transport.semantics_of(node) >= SEMANTICS
         };
-        let is_due = supported_by.iter().all(is_upgraded);
+        let is_due = supported_by.iter().all(supports_latest);
         is_due.then_some(Proposal::Semantics {
             semantics: SEMANTICS,
             supported_by,

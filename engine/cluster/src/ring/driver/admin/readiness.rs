@@ -17,7 +17,7 @@ const STRONG: ReadLevel = ReadLevel::Strong { min_replicas: 0 };
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn catch_up(&self) {
         let can_lead = |replica: &Replica| {
-            replica.is_sole_voter() && !replica.state().void && !replica.is_terminated()
+            replica.is_sole_voter() && !replica.state().has_diverged && !replica.is_terminated()
         };
         let is_behind = |replica: &Replica| {
             can_lead(replica)
@@ -67,10 +67,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             self.shards.add_read(&group, range, STRONG);
         }
         let mut outcomes = group.wait_all().await.into_iter();
-        let is_flagged = |replica: &Replica| replica.state().flagged;
+        let is_lossy = |replica: &Replica| replica.state().may_have_lost_entries;
         ranges.retain(|&range| {
             let is_confirmed = matches!(outcomes.next(), Some(Outcome::Read { .. }));
-            !is_confirmed || self.shards.replica_matches(range, is_flagged)
+            !is_confirmed || self.shards.replica_matches(range, is_lossy)
         });
         ranges
     }

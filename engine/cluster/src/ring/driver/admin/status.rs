@@ -88,7 +88,7 @@ fn status(replica: &Replica, writes: u64, reads: u64) -> RangeStatus {
 fn role(replica: &Replica) -> &'static str {
     if replica.is_leader() {
         "master"
-    } else if replica.state().void {
+    } else if replica.state().has_diverged {
         "void"
     } else if replica.is_candidate() {
         "candidate"

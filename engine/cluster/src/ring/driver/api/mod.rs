@@ -106,9 +106,10 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.cluster.query_hosts(request).await
     }
 
-    /// Whether scripts and watches are forwarded to leaders. They are not while a member runs an older version.
-    pub fn is_upgraded(&self) -> bool {
-        self.inner.cluster.is_upgraded()
+    /// Whether every member supports semantics version 4 (release 0.2.0), so that scripts and watches are forwarded to
+    /// leaders.
+    pub fn supports_semantics_v4(&self) -> bool {
+        self.inner.cluster.supports_semantics_v4()
     }
 
     /// Runs WATCH: registers keys with the leaders of their ranges, and reads fingerprints of their values and expiry
@@ -335,7 +336,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Appends an internal entry, rather than a client's command, to a range's log.
     pub(crate) async fn log_payload(&self, range: RangeId, payload: Bytes) -> Reply {
         let op = Op::write(range, payload);
-        into_reply(self.inner.rounds.run_one(op, Consistency::default()).await)
+        into_reply(
+            self.inner
+                .proposer
+                .run_one(op, Consistency::default())
+                .await,
+        )
     }
 
     /// Frees the disk space of everything that was deleted or overwritten on this node.

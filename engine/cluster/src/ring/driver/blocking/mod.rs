@@ -1,7 +1,7 @@
 //! Blocking commands. Clients wait on the node that they are connected to, never in a log.
 //!
 //! A client joins its keys' queues before its first attempt, so it cannot miss a change. A change to a key marks its queues
-//! as ready. The first idle client of a ready queue then runs a round: it probes the key with a read, and submits the
+//! as ready. The first idle client of a ready queue then runs a pass: it probes the key with a read, and submits the
 //! commands of as many clients as there are elements, as one ordered batch. These are ordinary writes, so the log decides
 //! which node's client gets an element.
 
@@ -26,7 +26,7 @@ use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, 
 use trilith_store::{Runtime, Storage};
 
 use queues::{BlockedStats, Permit, Request};
-use waiters::{QueueRound, QueueTicket, Waiters};
+use waiters::{QueuePass, QueueTicket, Waiters};
 
 /// Longer timeouts (over thirty years) are treated as infinite, as they could overflow a host's clock.
 const MAX_TIMEOUT_MS: u64 = 1 << 40;
@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let cancelled = run_until(cancel, timeout).await.err();
             cancelled.unwrap_or(Reply::NullArray)
         });
-        let result = self.run_rounds(&ticket, consistency, end).await;
+        let result = self.run_passes(&ticket, consistency, end).await;
         let was_announced = ticket.is_announced();
         let reply = ticket.leave().await;
         if was_announced {
@@ -167,14 +167,14 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     }
 
     /// Serves each ready queue in which this client is the first idle one, until the client has a reply or `end` completes.
-    async fn run_rounds(
+    async fn run_passes(
         &self,
         ticket: &QueueTicket<'_>,
         consistency: Consistency,
         mut end: Pin<&mut impl Future<Output = Reply>>,
     ) -> Result<(), Reply> {
-        while let Some(mut round) = run_until(end.as_mut(), ticket.next_round()).await? {
-            let queue = &round.queue;
+        while let Some(mut pass) = run_until(end.as_mut(), ticket.next_pass()).await? {
+            let queue = &pass.queue;
             // Retry a probe that another node serves: its state may be stale, and polling may stop before the next probe.
             let may_be_stale = !self.applies_locally(queue.range);
             let probe = queue.source.probe(queue.database, &queue.key);
@@ -182,23 +182,23 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let probed =
                 run_until(end.as_mut(), self.dispatcher.execute(probe, consistency)).await?;
             if probed.iter().any(is_transient) {
-                round.retry_later();
+                pass.retry_later();
             } else {
                 let supply = queue.source.clients_to_wake(&into_replies(probed));
-                self.serve_clients(&mut round, supply).await;
+                self.serve_clients(&mut pass, supply).await;
             }
-            if may_be_stale || round.queue.source.depends_on_time() {
-                round.retry_later();
+            if may_be_stale || pass.queue.source.depends_on_time() {
+                pass.retry_later();
             }
-            round.finish();
+            pass.finish();
         }
         Ok(())
     }
 
     /// Runs the commands of a queue's first clients, and delivers their replies.
-    async fn serve_clients(&self, round: &mut QueueRound<'_>, supply: usize) {
-        let key = round.queue.key.clone();
-        let claimed = round.claim(supply, self.env.now_ms());
+    async fn serve_clients(&self, pass: &mut QueuePass<'_>, supply: usize) {
+        let key = pass.queue.key.clone();
+        let claimed = pass.claim(supply, self.env.now_ms());
         let batches = Vec::from_iter(claimed.chunk_by(|a, b| a.consistency == b.consistency));
         for clients in batches {
             let consistency = clients[0].consistency;
@@ -212,7 +212,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             for (client, denial) in clients.iter().zip(denials) {
                 if denial.is_some() {
                     // A reply marks the queue as ready again, so the element is offered to the next client.
-                    round.release_next(denial);
+                    pass.release_next(denial);
                     continue;
                 }
                 let response = responses.next().unwrap_or(Err(Failure::Unknown));
@@ -224,10 +224,10 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
                     type_reply = Some(into_reply(response));
                 }
                 if must_retry {
-                    round.retry_later();
-                    round.release_next(None);
+                    pass.retry_later();
+                    pass.release_next(None);
                 } else {
-                    round.release_next(client.command.unblocking_reply(reply, type_reply.as_ref()));
+                    pass.release_next(client.command.unblocking_reply(reply, type_reply.as_ref()));
                 }
             }
         }
@@ -262,7 +262,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         self.shards.replica_matches(range, |replica| {
             replica.leader().is_some()
                 && replica.configuration().is_voter(self.env.id)
-                && !replica.state().void
+                && !replica.state().has_diverged
                 && !replica.is_read_only()
                 && !replica.is_stalled()
         })

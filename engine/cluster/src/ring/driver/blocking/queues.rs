@@ -1,7 +1,7 @@
 //! The queues of blocked clients, without locking or I/O.
 //!
-//! A queue is ready if its key may have changed. In a round, one client reads the key and runs the commands of as many
-//! clients as there are elements. Invariant: if a queue is ready and has no round in progress, its first idle client has
+//! A queue is ready if its key may have changed. In a pass, one client reads the key and runs the commands of as many
+//! clients as there are elements. Invariant: if a queue is ready and has no pass in progress, its first idle client has
 //! been woken.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,7 +64,7 @@ struct Queue {
     /// Set if the key may have changed since it was last probed. A client's keys are served in this order.
     ready_since: Option<(u64, ReadyCause)>,
     /// Set while a task is serving the queue, to the reason that the queue became ready.
-    round: Option<ReadyCause>,
+    pass: Option<ReadyCause>,
     /// The serial number of the last change of the key.
     last_change: u64,
 }
@@ -196,7 +196,7 @@ impl Queues {
 
     /// Returns the client that must serve the queue now, and the serial number at which the queue became ready.
     fn next_runner(&self, id: &QueueId) -> Option<(ClientId, u64)> {
-        let queue = self.queues.get(id).filter(|queue| queue.round.is_none())?;
+        let queue = self.queues.get(id).filter(|queue| queue.pass.is_none())?;
         let (since, _) = queue.ready_since?;
         let (first, _) = self.first_idle(id)?;
         Some((first, since))
@@ -283,7 +283,7 @@ impl Queues {
 
     /// Returns a ready queue that this client must serve, and marks it as being served. Returns `None` once the client has
     /// its reply.
-    pub(super) fn poll_round(&mut self, caller: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
+    pub(super) fn poll_pass(&mut self, caller: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
         let client = self.clients.get_mut(&caller);
         let Some(client) = client.filter(|client| !matches!(client.state, State::Done(_))) else {
             return Poll::Ready(None);
@@ -298,14 +298,14 @@ impl Queues {
             return Poll::Pending;
         };
         if let Some(queue) = self.queues.get_mut(id) {
-            queue.round = queue.ready_since.take().map(|(_, cause)| cause);
+            queue.pass = queue.ready_since.take().map(|(_, cause)| cause);
         }
         Poll::Ready(Some(id.clone()))
     }
 
-    pub(super) fn end_round(&mut self, id: &QueueId) {
+    pub(super) fn end_pass(&mut self, id: &QueueId) {
         if let Some(queue) = self.queues.get_mut(id) {
-            queue.round = None;
+            queue.pass = None;
         }
         self.wake_first(id);
     }
@@ -313,7 +313,7 @@ impl Queues {
     /// Whether the queue is being served as a retry, while another key of its first idle client has an unprocessed change.
     /// The probe may have seen a transaction that changed the other key first.
     fn may_overtake(&self, id: &QueueId) -> bool {
-        let is_retry = |queue: &Queue| queue.round == Some(ReadyCause::Retry);
+        let is_retry = |queue: &Queue| queue.pass == Some(ReadyCause::Retry);
         let has_changed =
             |queue: &Queue| matches!(queue.ready_since, Some((_, ReadyCause::Change)));
         let is_other_changed =

@@ -175,12 +175,12 @@ impl QueueTicket<'_> {
     }
 
     /// Waits until this client must serve one of its queues. Returns `None` once it has its reply.
-    pub(super) async fn next_round(&self) -> Option<QueueRound<'_>> {
+    pub(super) async fn next_pass(&self) -> Option<QueuePass<'_>> {
         let waiters = self.waiters;
         let due = poll_fn(|context| {
-            waiters.update(|queues| queues.poll_round(self.client, context.waker()))
+            waiters.update(|queues| queues.poll_pass(self.client, context.waker()))
         });
-        Some(QueueRound {
+        Some(QueuePass {
             queue: due.await?,
             waiters,
             claimed: VecDeque::new(),
@@ -207,7 +207,7 @@ impl Drop for QueueTicket<'_> {
 
 /// Exclusive access for one pass over a queue: probing its key and serving its clients. If it is dropped unfinished, the
 /// next client starts another pass.
-pub(super) struct QueueRound<'a> {
+pub(super) struct QueuePass<'a> {
     pub(super) queue: QueueId,
     waiters: &'a Waiters,
     /// Clients with an attempt in progress.
@@ -215,7 +215,7 @@ pub(super) struct QueueRound<'a> {
     is_finished: bool,
 }
 
-impl QueueRound<'_> {
+impl QueuePass<'_> {
     /// Claims an idle client for each element in this node's share of the `supply` available elements. Until it is
     /// released, a claimed client can neither leave nor be served from another key.
     pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
@@ -254,7 +254,7 @@ impl QueueRound<'_> {
     }
 }
 
-impl Drop for QueueRound<'_> {
+impl Drop for QueuePass<'_> {
     fn drop(&mut self) {
         self.waiters.update(|queues| {
             for &client in &self.claimed {
@@ -263,7 +263,7 @@ impl Drop for QueueRound<'_> {
             if !self.is_finished {
                 queues.set_ready(&self.queue);
             }
-            queues.end_round(&self.queue);
+            queues.end_pass(&self.queue);
         });
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Leaders {
     published: Mutex<PublishedState>,
     /// The time of the last refresh, by the monotonic clock.
     refreshed_ms: AtomicU64,
-    /// Whether leadership or the timeout extension (slack) has changed since the last refresh.
+    /// Whether leadership or the timeout extension has changed since the last refresh.
     is_stale: AtomicBool,
     /// Non-members that have sent a health report since this node last broadcast its own. They receive the next one.
     non_members: Mutex<SortedSet<NodeId>>,
@@ -224,17 +224,17 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         peers: &PeerHealth,
     ) -> PeerView {
         let remote = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
-        let slack_for = |last_seen_ms| self.slack.lock().for_silence_since(last_seen_ms);
-        let leader_slack_ms = (self.members.lock().iter())
+        let extension_for = |last_seen_ms| self.extensions.lock().for_silence_since(last_seen_ms);
+        let leader_extension_ms = (self.members.lock().iter())
             .filter(|(node, _)| !unreachable.contains(node))
-            .map(|(&node, member)| (node, slack_for(member.last_seen_ms)))
+            .map(|(&node, member)| (node, extension_for(member.last_seen_ms)))
             .collect();
         PeerView {
             leaders: remote.map(|(&range, &claim)| (range, claim)).collect(),
             unreachable: unreachable.clone(),
             other_shard_moves: 0,
-            slack_ms: self.slack_ms(),
-            leader_slack_ms,
+            timeout_extension_ms: self.timeout_extension_ms(),
+            leader_extension_ms,
             eligibility: peers.eligibility.clone(),
             clocks: peers.clocks.clone(),
         }

@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Returns how long a member may be silent before it counts as unreachable.
     pub(super) fn unreachable_timeout_ms(&self) -> u64 {
-        2 * self.env.options.ring.election_ms + self.slack_ms()
+        2 * self.env.options.ring.election_ms + self.timeout_extension_ms()
     }
 
     /// Records the ranges that a member leads. Returns whether they have changed.

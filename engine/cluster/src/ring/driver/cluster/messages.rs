@@ -6,7 +6,7 @@ use std::task::Waker;
 use bytes::Bytes;
 
 use super::Cluster;
-use super::slack::{LARGE_TRANSFER_BYTES, LargeWrite};
+use super::timeout_extensions::{LARGE_TRANSFER_BYTES, LargeWrite};
 use crate::ring::driver::requests::{RequestGroup, done};
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RequestId};
@@ -17,7 +17,7 @@ use trilith_store::{Runtime, Storage};
 /// The timeout for an ordinary request to another node.
 pub const REQUEST_TIMEOUT_MS: u64 = 1_500;
 /// A pause before a large write, so that the request to extend timeouts is sent before the value occupies this thread.
-const SLACK_SEND_DELAY_MS: u64 = 2;
+const EXTENSION_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
     pub fn send(&self, packet: Packet) {
@@ -28,7 +28,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
         let largest = messages().map(PeerMessage::data_bytes).max();
         if let Some(bytes @ LARGE_TRANSFER_BYTES..) = largest {
-            self.request_slack(bytes);
+            self.request_timeout_extension(bytes);
         }
         self.env.transport.send(packet);
     }
@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Broadcasts a message that needs semantics version 4, if all members support it.
     pub fn notify_members(&self, message: &PeerMessage) {
-        if self.is_upgraded() {
+        if self.supports_semantics_v4() {
             self.broadcast(message);
         }
     }
@@ -104,28 +104,30 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     }
 
     /// Returns the current extension of leaders' and client requests' timeouts.
-    pub fn slack_ms(&self) -> u64 {
-        self.slack.lock().current_ms(self.env.now_ms())
+    pub fn timeout_extension_ms(&self) -> u64 {
+        self.extensions.lock().current_ms(self.env.now_ms())
     }
 
     /// Extends this node's timeouts for a transfer of this size.
-    pub fn grant_slack(&self, bytes: u64) {
-        let slack_ms = self.env.options.ring.transfer_ms(bytes);
-        self.slack.lock().grant(slack_ms, self.env.now_ms());
+    pub fn grant_timeout_extension(&self, bytes: u64) {
+        let extension_ms = self.env.options.ring.transfer_ms(bytes);
+        self.extensions
+            .lock()
+            .grant(extension_ms, self.env.now_ms());
         self.invalidate_view();
     }
 
     /// Extends every member's timeouts.
-    fn request_slack(&self, bytes: usize) {
-        self.grant_slack(bytes as u64);
+    fn request_timeout_extension(&self, bytes: usize) {
+        self.grant_timeout_extension(bytes as u64);
         self.notify_members(&PeerMessage::LargeTransfer(bytes as u64));
     }
 
     /// Repeats the timeout extension request for the largest write in progress.
-    pub fn renew_slack(&self) {
-        let largest = self.slack.lock().writes.iter().copied().max();
+    pub fn renew_timeout_extension(&self) {
+        let largest = self.extensions.lock().writes.iter().copied().max();
         if let Some(bytes) = largest {
-            self.request_slack(bytes);
+            self.request_timeout_extension(bytes);
         }
     }
 
@@ -135,15 +137,15 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         if bytes < LARGE_TRANSFER_BYTES || self.is_single_node() {
             return None;
         }
-        self.request_slack(bytes);
-        Box::pin(self.env.sleep_ms(SLACK_SEND_DELAY_MS)).await;
-        let slack = &self.slack;
-        slack.lock().writes.push(bytes);
-        Some(LargeWrite { slack, bytes })
+        self.request_timeout_extension(bytes);
+        Box::pin(self.env.sleep_ms(EXTENSION_SEND_DELAY_MS)).await;
+        let extensions = &self.extensions;
+        extensions.lock().writes.push(bytes);
+        Some(LargeWrite { extensions, bytes })
     }
 
     pub async fn query_hosts(&self, payload: Bytes) -> Vec<Reply> {
-        if !self.is_upgraded() || self.env.stop_reason().is_some() {
+        if !self.supports_semantics_v4() || self.env.stop_reason().is_some() {
             return Vec::new();
         }
         let group = RequestGroup::default();

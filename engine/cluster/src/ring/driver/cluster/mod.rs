@@ -6,7 +6,7 @@ pub mod messages;
 mod probation;
 mod quota;
 mod reports;
-mod slack;
+mod timeout_extensions;
 pub mod view;
 
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::ClusterMap;
 use leaders::Leaders;
 use members::MemberState;
-use slack::Slack;
+use timeout_extensions::TimeoutExtensions;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 use view::View;
@@ -38,7 +38,7 @@ pub struct Cluster<S: Storage, R: Runtime> {
     members: Mutex<SortedMap<NodeId, MemberState>>,
     /// The smallest per-command memory quota that another member has announced, whether or not it is up now.
     smallest_quota: AtomicU64,
-    slack: Mutex<Slack>,
+    extensions: Mutex<TimeoutExtensions>,
     /// Requests to the drivers of other nodes.
     requests: Mutex<Requests>,
 }
@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             leaders: Leaders::default(),
             members: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),
-            slack: Mutex::default(),
+            extensions: Mutex::default(),
             // A random start keeps this process's request IDs distinct from those of earlier processes.
             requests: Mutex::new(Requests::new(env.runtime.seed() >> 2)),
         }
@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Whether every member supports semantics version 4, which introduced forwarding of scripts and WATCH, memory quotas
     /// and eviction.
-    pub fn is_upgraded(&self) -> bool {
+    pub fn supports_semantics_v4(&self) -> bool {
         self.semantics() >= 4
     }
 

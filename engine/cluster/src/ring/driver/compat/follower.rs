@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::Bytes;
 
 use crate::ring::driver::executor::job::{JobBatch, Progress};
+use crate::ring::driver::proposer::retry::QUORUM_TIMEOUT_MS;
 use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY, into_reply};
-use crate::ring::driver::rounds::retry::QUORUM_TIMEOUT_MS;
 use crate::ring::driver::{
-    Cluster, Consistency, Env, Executor, Failure, Handles, Logs, Op, Response, Rounds, Shards,
+    Cluster, Consistency, Env, Executor, Failure, Handles, Logs, Op, Proposer, Response, Shards,
     Watches,
 };
 use crate::ring::effect::ReadLevel;
@@ -37,7 +37,7 @@ pub struct FollowerScripts<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     watches: Arc<Watches<S, R>>,
     /// For each range, the number of job batches that are pausing this node's writes.
     pauses: Vec<AtomicUsize>,
@@ -46,7 +46,7 @@ pub struct FollowerScripts<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     pub fn new(
         handles: &Handles<S, R>,
-        rounds: &Arc<Rounds<S, R>>,
+        proposer: &Arc<Proposer<S, R>>,
         watches: &Arc<Watches<S, R>>,
     ) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             watches: Arc::clone(watches),
             pauses: handles.env.mode.ranges().map(|_| 0.into()).collect(),
         }
@@ -70,7 +70,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
 
     /// Whether a command routed to an overlay (a private write buffer) must use [`Self::log_watched`] instead.
     pub fn must_log(&self, command: &Command) -> bool {
-        !self.cluster.is_upgraded() && command.first_script().is_none()
+        !self.cluster.supports_semantics_v4() && command.first_script().is_none()
     }
 
     /// Logs a transaction with watches as a command, which every version can apply. The fingerprints of its watched keys
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     ) -> Response {
         self.await_scripts(&[Op::write(range, Bytes::new())]).await;
         match self.watches.are_intact(command) {
-            true => self.rounds.run_on(range, command, consistency).await,
+            true => self.proposer.run_on(range, command, consistency).await,
             false => Ok(Reply::NullArray),
         }
     }
@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     /// Whether the batch must run on this follower. Forwarded jobs never do: their sender has a newer cluster map, and
     /// relies on a receipt in the leader's log entry to learn the outcome.
     pub fn must_run(&self, batch: JobBatch<'_>, range: RangeId) -> bool {
-        !self.cluster.is_upgraded()
+        !self.cluster.supports_semantics_v4()
             && !self.shards.leads(range)
             && batch.0.iter().all(|job| job.origin.is_none())
     }
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
             ..Consistency::default()
         };
         let op = Op::write(range, payload);
-        match into_reply(self.rounds.run_one(op, consistency).await) {
+        match into_reply(self.proposer.run_one(op, consistency).await) {
             reply if reply.is_error() => Err(reply),
             reply => Ok(reply == Reply::OK),
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::route::{NO_KEY, Route, Router, cross_slot_error};
 use super::{
     Caller, Client, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles, Keyspace,
-    Logs, Response, ResponseBuffer, Rounds, Shards,
+    Logs, Proposer, Response, ResponseBuffer, Shards,
 };
 use crate::ring::replica::Mutation;
 use batch::{CommandBatch, PendingResult};
@@ -48,7 +48,7 @@ pub struct Dispatcher<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     pub keyspace: Arc<Keyspace<S, R>>,
     executor: Arc<Executor<S, R>>,
     eviction: Arc<Eviction<S, R>>,
@@ -58,7 +58,7 @@ pub struct Dispatcher<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     pub fn new(
         handles: &Handles<S, R>,
-        rounds: &Arc<Rounds<S, R>>,
+        proposer: &Arc<Proposer<S, R>>,
         keyspace: &Arc<Keyspace<S, R>>,
         executor: &Arc<Executor<S, R>>,
         eviction: &Arc<Eviction<S, R>>,
@@ -68,7 +68,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             keyspace: Arc::clone(keyspace),
             executor: Arc::clone(executor),
             eviction: Arc::clone(eviction),
@@ -114,9 +114,11 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             return responses;
         }
         // Members on an older version cannot decode an entry that records its author (a connection ID).
-        consistency.author = consistency.author.filter(|_| self.cluster.is_upgraded());
-        if self.env.store.key_holds().has_any() {
-            Box::pin(self.executor.holds.await_release(&batch.commands)).await;
+        consistency.author = consistency
+            .author
+            .filter(|_| self.cluster.supports_semantics_v4());
+        if self.env.store.key_locks().has_any() {
+            Box::pin(self.executor.key_locks.await_release(&batch.commands)).await;
         }
         if self.eviction.is_enabled() {
             Box::pin(self.eviction.throttle(&batch.commands)).await;

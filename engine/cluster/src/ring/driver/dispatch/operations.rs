@@ -1,5 +1,5 @@
 //! Executes commands that go directly to their ranges' logs: as one pipeline if all the ranges are on the single-replica
-//! fast path, which bypasses Raft, and otherwise as operations that `Rounds` proposes and retries.
+//! fast path, which bypasses Raft, and otherwise as operations that `Proposer` proposes and retries.
 
 use std::sync::Arc;
 
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             if let Route::Range(range) = *route {
                 let payload =
                     || Author::attach(consistency.author, encoder.encode(command, params));
-                match self.rounds.operation(range, command, params, payload) {
+                match self.proposer.operation(range, command, params, payload) {
                     Ok(op) => ops.push(Op { index, ..op }),
                     Err(reply) => backlog.set(index, Ok(reply)),
                 }
@@ -162,10 +162,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if !all_scattered.is_empty() && self.cluster.is_single_node() {
             self.logs.solo.await_clocks(&ops).await;
         }
-        if !self.cluster.is_upgraded() {
+        if !self.cluster.supports_semantics_v4() {
             Box::pin(self.executor.compat.await_scripts(&ops)).await;
         }
-        self.rounds.run(ops, consistency, caller, backlog).await;
+        self.proposer.run(ops, consistency, caller, backlog).await;
         let mut parts = backlog.take_parts().into_iter();
         for scattered in &all_scattered {
             let (index, parts) = (scattered.index, parts.by_ref().take(scattered.parts.len()));
@@ -184,7 +184,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut ops = Vec::with_capacity(command.parts.len());
         for part in &command.parts {
             let payload = || Author::attach(author, payload_with_params(&part.command, params));
-            ops.push((self.rounds).operation(part.range, &part.command, params, payload)?);
+            ops.push((self.proposer).operation(part.range, &part.command, params, payload)?);
         }
         if is_atomic && ops.iter().map(|op| op.payload.len()).sum::<usize>() > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_LIMIT);

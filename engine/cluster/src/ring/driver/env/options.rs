@@ -78,12 +78,12 @@ pub trait Observer: fmt::Debug + MaybeSend + MaybeSync {
 
     /// Called for each input to a replica and each action that it requests, for checkers that track logs and states entry
     /// by entry. Runs under the replica's lock, with the same restrictions as [`Self::on_event`].
-    fn on_exchange(&self, _range: RangeId, _exchange: Exchange<'_>) {}
+    fn on_interaction(&self, _range: RangeId, _interaction: ReplicaInteraction<'_>) {}
 }
 
 /// An interaction between a replica and its driver.
 #[derive(Clone, Copy, Debug)]
-pub enum Exchange<'a> {
+pub enum ReplicaInteraction<'a> {
     /// The replica was loaded from the store at startup.
     Restored(&'a RecoveredReplica),
     /// A new, empty replica was created.

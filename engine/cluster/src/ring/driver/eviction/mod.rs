@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let policy = self.limit().policy;
         policy != EvictionPolicy::NoEviction
             && (!policy.is_volatile() || self.env.store.commands().keys_with_deadline() > 0)
-            && self.cluster.is_upgraded()
+            && self.cluster.supports_semantics_v4()
     }
 
     fn update_exhaustion(&self) {

@@ -19,7 +19,7 @@ use trilith_store::ranges::Records;
 use trilith_store::{Error, Runtime, Storage};
 
 use crate::ring::driver::response::into_reply;
-use crate::ring::driver::{Consistency, Env, Failure, Handles, Op, Rounds, Shards};
+use crate::ring::driver::{Consistency, Env, Failure, Handles, Op, Proposer, Shards};
 
 /// The number of large values that may be built at once. Each uses up to an eighth of a command's memory quota.
 pub(super) const MAX_CONCURRENT_BUILDS: usize = 4;
@@ -57,15 +57,15 @@ struct Builder<'a, S: Storage, R: Runtime> {
 pub(super) struct BuildRunner<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     shards: Arc<Shards<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
 }
 
 impl<S: Storage, R: Runtime> BuildRunner<S, R> {
-    pub fn new(handles: &Handles<S, R>, rounds: &Arc<Rounds<S, R>>) -> Self {
+    pub fn new(handles: &Handles<S, R>, proposer: &Arc<Proposer<S, R>>) -> Self {
         Self {
             env: Arc::clone(&handles.env),
             shards: Arc::clone(&handles.shards),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
         }
     }
 
@@ -310,7 +310,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             chunks,
         });
         let op = Op::write(range.into(), payload);
-        match Box::pin(self.runner.rounds.run_one(op, Consistency::default())).await {
+        match Box::pin(self.runner.proposer.run_one(op, Consistency::default())).await {
             Ok(Reply::Int(id @ 1..)) => self.value.id = id.unsigned_abs(),
             Ok(reply) if !reply.is_error() => return Err(BuildError::Invalidated),
             Err(Failure::Unknown) => return Err(BuildError::Invalidated),
@@ -330,7 +330,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     async fn yield_and_check(&self) -> Result<(), BuildError> {
         let BuildRunner { env, shards, .. } = self.runner;
         env.runtime.breathe().await;
-        let may_continue = env.store.key_holds().has_owner(self.stamp.owner)
+        let may_continue = env.store.key_locks().has_owner(self.stamp.owner)
             && shards.leads(self.value.context.namespace.range.into())
             && env.stop_reason().is_none();
         may_continue.then_some(()).ok_or(BuildError::Invalidated)

@@ -82,14 +82,14 @@ pub struct SlowJob {
     pub built: Vec<BuiltValue>,
     pub unused_builds: usize,
     pub aborted_builds: u64,
-    pub has_waited_for_hold: bool,
+    pub has_waited_for_key_lock: bool,
     /// The dependency that stopped the last run, which had no effect.
     pub dependency: Option<Dependency>,
 }
 
 pub enum Dependency {
     /// The release of this owner's key lock.
-    HoldRelease(u64),
+    KeyLockRelease(u64),
     /// The result of this search for the fields without a TTL in a mostly expired hash.
     Search(Pin<Box<dyn Task<trilith_store::Result<SearchResult>>>>),
     /// A large value, which `task` builds from the keys in `sources`.

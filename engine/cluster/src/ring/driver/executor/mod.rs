@@ -10,8 +10,8 @@
 
 mod build;
 mod commit;
-pub mod holds;
 pub mod job;
+pub mod key_locks;
 mod remote;
 mod run;
 mod scans;
@@ -24,18 +24,18 @@ use async_lock::Semaphore;
 use parking_lot::Mutex;
 
 use super::compat::follower::FollowerScripts;
+use super::proposer::retry::Attempts;
 use super::response::{JobError, NOT_UPGRADED};
-use super::rounds::retry::Attempts;
 use super::route::{Route, cross_slot_error, range_of};
 use super::{
-    Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, RemotePages, ResponseBuffer,
-    Rounds, Shards, Watches,
+    Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, Proposer, RemotePages,
+    ResponseBuffer, Shards, Watches,
 };
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use build::BuildRunner;
-use holds::KeyHolds;
 use job::{Deadline, Job, JobBatch, KeyScope, Progress};
+use key_locks::KeyLocks;
 use trilith_redis::command::{Command, Reply, Task};
 use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 use trilith_store::{Runtime, Storage};
@@ -59,11 +59,11 @@ pub struct Executor<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     keyspace: Arc<Keyspace<S, R>>,
     watches: Arc<Watches<S, R>>,
     pages: Arc<RemotePages<S, R>>,
-    pub holds: KeyHolds<S, R>,
+    pub key_locks: KeyLocks<S, R>,
     pub compat: FollowerScripts<S, R>,
     builders: Arc<BuildRunner<S, R>>,
     build_slots: Semaphore,
@@ -75,7 +75,7 @@ pub struct Executor<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Executor<S, R> {
     pub fn new(
         handles: &Handles<S, R>,
-        rounds: &Arc<Rounds<S, R>>,
+        proposer: &Arc<Proposer<S, R>>,
         keyspace: &Arc<Keyspace<S, R>>,
         watches: &Arc<Watches<S, R>>,
         pages: &Arc<RemotePages<S, R>>,
@@ -85,14 +85,14 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             keyspace: Arc::clone(keyspace),
             watches: Arc::clone(watches),
             pages: Arc::clone(pages),
-            holds: KeyHolds::new(handles),
-            compat: FollowerScripts::new(handles, rounds, watches),
+            key_locks: KeyLocks::new(handles),
+            compat: FollowerScripts::new(handles, proposer, watches),
             build_slots: Semaphore::new(build::MAX_CONCURRENT_BUILDS),
-            builders: Arc::new(BuildRunner::new(handles, rounds)),
+            builders: Arc::new(BuildRunner::new(handles, proposer)),
             queues: Vec::from_iter((0..=handles.env.mode.range_count()).map(|_| Queue::default())),
             all_ranges: handles.env.mode.ranges().collect(),
         }
@@ -120,7 +120,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             let job = &commands[..=others.iter().take_while(has_same_scope).count()];
             let before = buffer.responses.len();
             // A slow job has no append deadline: only its own time limit applies.
-            let deadline = self.rounds.next_deadline(&attempts, caller);
+            let deadline = self.proposer.next_deadline(&attempts, caller);
             let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
             let result = match (scope, deadline) {
                 (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     Ok(Progress::default())
                 }
                 (Ok(KeyScope::Range(range)), Ok(deadline_ms))
-                    if self.cluster.is_upgraded() && !self.shards.leads(range) =>
+                    if self.cluster.supports_semantics_v4() && !self.shards.leads(range) =>
                 {
                     Box::pin(self.forward_job(range, job, consistency, is_slow, deadline_ms)).await
                 }
@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     is_slow = progress.is_slow;
                 }
                 Err(outcome) => {
-                    let Some(response) = self.rounds.retry(&outcome, &mut attempts).await else {
+                    let Some(response) = self.proposer.retry(&outcome, &mut attempts).await else {
                         continue;
                     };
                     job.iter().for_each(|_| buffer.push(response.clone()));

@@ -39,7 +39,7 @@ pub struct RunOutput {
     pub(super) builds: Option<Box<BuildState>>,
     pub(super) search: Option<Box<Search>>,
     /// The owner of a key lock that blocked a command.
-    pub(super) held_by: Option<u64>,
+    pub(super) locked_by: Option<u64>,
 }
 
 impl RunOutput {
@@ -142,7 +142,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             if speculative_range.is_none() {
                 return self.run_once(batch, records, &scope, &scans, may_abort, false);
             }
-            let records = ReadSet::new(records, scope.now_ms, self.cluster.is_upgraded());
+            let records = ReadSet::new(records, scope.now_ms, self.cluster.supports_semantics_v4());
             let output = self.run_once(batch, &records, &scope, &scans, may_abort, true)?;
             let read_set = Some(records.encode());
             Ok(RunOutput { read_set, ..output })
@@ -177,16 +177,16 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let mut changes = Changes::default();
         let mut state = State::new(records, &mut changes, scope.clone());
         self.resume(first, &mut state);
-        let (holds, held_by) = (env.store.key_holds(), Cell::new(None));
-        let is_held = |key: &[u8]| {
-            let owner = holds.owner_of(key);
-            owner.inspect(|_| held_by.set(owner)).is_some()
+        let (key_locks, locked_by) = (env.store.key_locks(), Cell::new(None));
+        let is_locked = |key: &[u8]| {
+            let owner = key_locks.owner_of(key);
+            owner.inspect(|_| locked_by.set(owner)).is_some()
         };
         let can_span = first.scope == KeyScope::All;
         let mut calls = ScriptContext::new(&mut state, env.mode, can_span, scanner);
         calls.set_speculative(is_speculative);
-        if holds.has_any() && first.slow.lock().waits_for_holds() {
-            calls.set_write_blocked(&is_held);
+        if key_locks.has_any() && first.slow.lock().waits_for_key_locks() {
+            calls.set_write_blocked(&is_locked);
         }
         let deadline = env.runtime.monotonic() + MAX_BATCH_TIME;
         let mut output = RunOutput::default();
@@ -226,7 +226,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         output.has_used_all_keys = calls.has_used_all_keys();
         (env.counters).record_reads(state.reads.hits, state.reads.misses);
         output.finish(&mut state, &authors);
-        output.held_by = held_by.get();
+        output.locked_by = locked_by.get();
         Ok(output)
     }
 }

@@ -7,8 +7,8 @@ use async_lock::Semaphore;
 
 use super::Executor;
 use super::build::BuildError;
-use super::holds::HoldGuard;
 use super::job::{Dependency, Job, JobBatch, KeyScope, SlowJob};
+use super::key_locks::KeyLockGuard;
 use super::run::RunOutput;
 use crate::ring::store::Overlay;
 use trilith_redis::command::{BuildState, BuiltValue, Script, State, Task};
@@ -25,8 +25,8 @@ const BACKOFF_MS: u64 = 5;
 impl SlowJob {
     /// Whether the job waits for other jobs' key locks. It waits only once, to avoid starvation, and never while it holds
     /// a lock, to avoid deadlock.
-    pub fn waits_for_holds(&self) -> bool {
-        !self.has_waited_for_hold && self.owner.is_none()
+    pub fn waits_for_key_locks(&self) -> bool {
+        !self.has_waited_for_key_lock && self.owner.is_none()
     }
 }
 
@@ -38,7 +38,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             // Errors can be ignored here, because the run reports them too.
             let _scans = (self.keyspace.prepare_scans(&job.commands[0], &job.scans)).await;
         }
-        let mut hold: Option<HoldGuard<'_, S, R>> = None;
+        let mut key_lock: Option<KeyLockGuard<'_, S, R>> = None;
         loop {
             self.run_slow_once(job).await;
             let Some(dependency) = job.slow.lock().dependency.take() else {
@@ -48,9 +48,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 return;
             }
             match dependency {
-                Dependency::HoldRelease(owner) => {
-                    self.env.store.key_holds().await_release(owner).await;
-                    job.slow.lock().has_waited_for_hold = true;
+                Dependency::KeyLockRelease(owner) => {
+                    self.env.store.key_locks().await_release(owner).await;
+                    job.slow.lock().has_waited_for_key_lock = true;
                 }
                 Dependency::Search(task) => match task.await {
                     Ok(result) => job.searches.lock().add(result),
@@ -66,19 +66,19 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     if job.slow.lock().unused_builds > 0 {
                         sources.extend(job.commands[0].keys().cloned());
                     }
-                    let acquired = match &hold {
-                        Some(hold) => {
-                            hold.extend(&sources);
+                    let acquired = match &key_lock {
+                        Some(key_lock) => {
+                            key_lock.extend(&sources);
                             Ok(())
                         }
-                        None => (self.holds.try_acquire(owner, &sources))
-                            .map(|guard| hold = Some(guard)),
+                        None => (self.key_locks.try_acquire(owner, &sources))
+                            .map(|guard| key_lock = Some(guard)),
                     };
                     match acquired {
                         Ok(()) => self.run_build(job, task).await,
                         Err(other_owner) => {
                             drop(task);
-                            self.env.store.key_holds().await_release(other_owner).await;
+                            self.env.store.key_locks().await_release(other_owner).await;
                         }
                     }
                 }
@@ -146,8 +146,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let slow = job.slow.lock();
         let may_build =
             slow.aborted_builds < MAX_ABORTED_BUILDS && slow.unused_builds < MAX_UNUSED_BUILDS;
-        state.builds =
-            (may_build && self.cluster.is_upgraded()).then(|| BuildState::new(slow.built.clone()));
+        state.builds = (may_build && self.cluster.supports_semantics_v4())
+            .then(|| BuildState::new(slow.built.clone()));
         state.searches = Some(job.searches.lock().for_run());
     }
 
@@ -170,8 +170,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 task: Box::pin(Arc::clone(&self.builders).build(plan, overlay.pin(), owner)),
             })
         });
-        if let Some(owner) = output.held_by {
-            slow.dependency = Some(Dependency::HoldRelease(owner));
+        if let Some(owner) = output.locked_by {
+            slow.dependency = Some(Dependency::KeyLockRelease(owner));
         } else if let Some(search) = output.search.take() {
             let (store, pin) = (self.env.store.clone(), overlay.pin());
             let task = async move { store.search(pin, search).await };

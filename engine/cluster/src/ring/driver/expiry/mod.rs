@@ -133,8 +133,8 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         let (database, Command::Call(_)) = command.split_database() else {
             return;
         };
-        let is_not_held = |key: &&Bytes| self.env.store.key_holds().owner_of(key).is_none();
-        if let Some(key) = command.keys().next().filter(is_not_held)
+        let is_unlocked = |key: &&Bytes| self.env.store.key_locks().owner_of(key).is_none();
+        if let Some(key) = command.keys().next().filter(is_unlocked)
             && self.shards.leader_of(range).is_some()
             && self.env.store.transient_error().is_none()
         {

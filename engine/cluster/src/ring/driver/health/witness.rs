@@ -34,8 +34,8 @@ pub struct Witness<S: Storage, R: Runtime> {
     /// that is still reachable.
     duplicates: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
-    /// Whether the replicas are durably flagged as possibly having lost entries, after a rollback.
-    is_flagged: Arc<AtomicBool>,
+    /// Whether the replicas are durably marked as possibly having lost entries, after a rollback.
+    has_marked_replicas_lossy: Arc<AtomicBool>,
     fatal_verdict: OnceLock<Verdict>,
 }
 
@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             last_seen_runs: Mutex::new(handles.env.options.health.last_seen_runs.clone()),
             duplicates: Mutex::default(),
             is_rolled_back: AtomicBool::new(false),
-            is_flagged: Arc::default(),
+            has_marked_replicas_lossy: Arc::default(),
             fatal_verdict: OnceLock::new(),
         }
     }
@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     pub fn claim(&self) -> Claim {
         Claim {
             lineage: self.env.options.health.lineage.clone(),
-            is_flagged: self.is_flagged.load(SeqCst),
+            has_marked_replicas_lossy: self.has_marked_replicas_lossy.load(SeqCst),
         }
     }
 
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             let mut duplicates = self.duplicates.lock();
             duplicates.retain(|_, first_ms| now_ms < *first_ms + 10 * COPY_DETECTION_MS);
             let first_ms = *duplicates.entry(run.token).or_insert(now_ms);
-            match now_ms >= first_ms + MAX_OVERLAP_MS + self.cluster.slack_ms() {
+            match now_ms >= first_ms + MAX_OVERLAP_MS + self.cluster.timeout_extension_ms() {
                 true => Verdict::Duplicate(map_address.to_owned()),
                 false => Verdict::Undecided,
             }
@@ -157,19 +157,19 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             Verdict::Admitted
         } else if address != map_address {
             Verdict::Copy(map_address.to_owned())
-        } else if claim.is_flagged {
+        } else if claim.has_marked_replicas_lossy {
             Verdict::Admitted
         } else {
             Verdict::RolledBack
         }
     }
 
-    /// Acts on the verdict of a member that this node has admitted. Returns whether it has just flagged the local replicas
+    /// Acts on the verdict of a member that this node has admitted. Returns whether it has just marked the local replicas
     /// as possibly having lost entries.
     pub fn on_verdict(&self, witness: NodeId, verdict: Verdict) -> bool {
         match verdict {
             Verdict::Admitted | Verdict::Undecided => false,
-            Verdict::RolledBack if !self.is_sole_voter() => self.flag_replicas(witness),
+            Verdict::RolledBack if !self.is_sole_voter() => self.mark_replicas_lossy(witness),
             // The sender has admitted a copy of this data directory, which the other members are about to expel.
             Verdict::Copy(_) | Verdict::Duplicate(_) if self.is_established() => false,
             verdict => {
@@ -180,7 +180,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     /// Whether a local replica would elect itself although its range may have gained other voters in the rolled-back
-    /// history. Flagging it for lost entries does not prevent that, and it would write a divergent log in terms that the
+    /// history. Marking it as lossy does not prevent that, and it would write a divergent log in terms that the
     /// other voters have already used.
     fn is_sole_voter(&self) -> bool {
         let is_only_voter = |replica: &Replica| {
@@ -200,7 +200,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             && (self.cluster.reports().values()).any(|report| report.reaches.contains(&me))
     }
 
-    fn flag_replicas(&self, witness: NodeId) -> bool {
+    fn mark_replicas_lossy(&self, witness: NodeId) -> bool {
         if self.is_rolled_back.swap(true, SeqCst) {
             return false;
         }
@@ -212,9 +212,12 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         (self.shards).step_each(|shard, now| shard.step(now, MuxInput::RolledBack));
         // A peer discards its record of the rollback when it admits this process, so the flags that mark the replicas as
         // possibly missing entries must be durable by then.
-        let (store, is_flagged) = (self.env.store.clone(), Arc::clone(&self.is_flagged));
+        let (store, has_marked_replicas_lossy) = (
+            self.env.store.clone(),
+            Arc::clone(&self.has_marked_replicas_lossy),
+        );
         self.env.spawn(async move {
-            is_flagged.store(store.ranges().sync_log().await.is_ok(), SeqCst);
+            has_marked_replicas_lossy.store(store.ranges().sync_log().await.is_ok(), SeqCst);
         });
         true
     }

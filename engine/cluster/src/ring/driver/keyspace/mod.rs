@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::cluster::messages::REQUEST_TIMEOUT_MS;
 use super::response::{RETRY_TIMEOUT_MS, error_of_parts, into_reply};
 use super::{
-    Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, ResponseBuffer, Rounds, Shards,
+    Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Proposer, ResponseBuffer, Shards,
 };
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{META, NodeId, RangeId};
@@ -47,13 +47,13 @@ pub struct Keyspace<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     pub cursors: Mutex<Cursors>,
     key_recorder: Arc<KeyRecorder>,
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    pub fn new(handles: &Handles<S, R>, rounds: &Arc<Rounds<S, R>>) -> Self {
+    pub fn new(handles: &Handles<S, R>, proposer: &Arc<Proposer<S, R>>) -> Self {
         let key_recorder = Arc::<KeyRecorder>::default();
         let commands = handles.env.store.commands();
         commands.add_listener(key_recorder.clone());
@@ -62,7 +62,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             cursors: Mutex::default(),
             key_recorder,
         }
@@ -193,7 +193,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         buffer.begin_group(ranges.len(), Vec::new());
         for (index, range) in ranges.into_iter().enumerate() {
             let payload = || payload_with_params(command, params);
-            match self.rounds.operation(range, command, params, payload) {
+            match self.proposer.operation(range, command, params, payload) {
                 Ok(op) => ops.push(Op { index, ..op }),
                 Err(reply) => buffer.set(index, Ok(reply)),
             }
@@ -203,7 +203,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         for op in &mut ops {
             op.is_atomic_with_next = is_atomic;
         }
-        self.rounds
+        self.proposer
             .run(ops, consistency, &Caller::internal(), &mut buffer)
             .await;
         error_of_parts(command, &buffer.responses).map_or(Reply::OK, into_reply)

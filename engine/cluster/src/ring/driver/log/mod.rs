@@ -24,8 +24,8 @@ use clocks::Clocks;
 pub use effects::{Effects, ReadPoint};
 pub use op::{Kind, Op};
 pub use replicated::ReplicatedLog;
-use replicated::gate::WriteGateGuard;
-use solo::{SoloLog, gate::ClosedGate};
+use replicated::write_pause::WritePauseGuard;
+use solo::{SoloLog, admission::SoloPauseGuard};
 use trilith_store::{Runtime, Storage};
 
 /// The log of one or more ranges.
@@ -76,12 +76,12 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
     ) -> Result<ExclusiveGuard<'a, S, R>, JobError> {
         let (lock, point) = match self {
             Self::Solo(log) => {
-                let lock = GateLock::Solo(log, log.close_gate().await);
+                let lock = WritePauseLock::Solo(log, log.pause_writes().await);
                 (lock, log.read_point(ranges).await?)
             }
             Self::Replicated(log) => {
-                let (guard, point) = log.close_gate(ranges[0]).await?;
-                (GateLock::Replicated(guard), point)
+                let (guard, point) = log.pause_writes(ranges[0]).await?;
+                (WritePauseLock::Replicated(guard), point)
             }
         };
         Ok(ExclusiveGuard { lock, point })
@@ -90,14 +90,14 @@ impl<'a, S: Storage, R: Runtime> RangeLog<'a, S, R> {
 
 /// Blocks other writes to some ranges until it is committed or dropped.
 pub struct ExclusiveGuard<'a, S: Storage, R: Runtime> {
-    lock: GateLock<'a, S, R>,
+    lock: WritePauseLock<'a, S, R>,
     /// The read point from which the effects must be computed.
     pub point: ReadPoint,
 }
 
-enum GateLock<'a, S: Storage, R: Runtime> {
-    Solo(&'a SoloLog<S, R>, ClosedGate<'a>),
-    Replicated(WriteGateGuard<'a, S, R>),
+enum WritePauseLock<'a, S: Storage, R: Runtime> {
+    Solo(&'a SoloLog<S, R>, SoloPauseGuard<'a>),
+    Replicated(WritePauseGuard<'a, S, R>),
 }
 
 impl<S: Storage, R: Runtime> ExclusiveGuard<'_, S, R> {
@@ -110,8 +110,10 @@ impl<S: Storage, R: Runtime> ExclusiveGuard<'_, S, R> {
         deadline_ms: u64,
     ) -> Result<(), JobError> {
         match self.lock {
-            GateLock::Solo(log, guard) => log.commit(guard, &self.point, effects).await,
-            GateLock::Replicated(guard) => guard.commit(effects, consistency, deadline_ms).await,
+            WritePauseLock::Solo(log, guard) => log.commit(guard, &self.point, effects).await,
+            WritePauseLock::Replicated(guard) => {
+                guard.commit(effects, consistency, deadline_ms).await
+            }
         }
     }
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::pages::RemotePages;
+use crate::ring::driver::proposer::read::ReadResult;
 use crate::ring::driver::requests::done;
-use crate::ring::driver::rounds::read::ReadResult;
-use crate::ring::driver::{Cluster, Env, Handles, Keyspace, Rounds, Shards};
+use crate::ring::driver::{Cluster, Env, Handles, Keyspace, Proposer, Shards};
 use crate::ring::effect::{Input, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::{ForwardedRead, PeerMessage};
@@ -24,7 +24,7 @@ pub struct RemoteReads<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     keyspace: Arc<Keyspace<S, R>>,
     pages: Arc<RemotePages<S, R>>,
     in_flight: AtomicUsize,
@@ -33,7 +33,7 @@ pub struct RemoteReads<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> RemoteReads<S, R> {
     pub fn new(
         handles: &Handles<S, R>,
-        rounds: &Arc<Rounds<S, R>>,
+        proposer: &Arc<Proposer<S, R>>,
         keyspace: &Arc<Keyspace<S, R>>,
         pages: &Arc<RemotePages<S, R>>,
     ) -> Self {
@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
             env: Arc::clone(&handles.env),
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             keyspace: Arc::clone(keyspace),
             pages: Arc::clone(pages),
             in_flight: AtomicUsize::new(0),
@@ -114,7 +114,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
             };
             let read_index = behind_ms.is_none().then_some(index);
             let read =
-                (self.rounds).read_state(range, &command, read_index, has_advanced_clock, paging);
+                (self.proposer).read_state(range, &command, read_index, has_advanced_clock, paging);
             match read.await {
                 Ok(ReadResult::Reply(reply)) => return done(reply, index),
                 Ok(ReadResult::StaleClock) if self.shards.leads(range) => has_advanced_clock = true,

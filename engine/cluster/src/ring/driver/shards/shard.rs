@@ -7,7 +7,7 @@ use super::durable::PendingAppends;
 use super::effect_queue::{EffectQueue, QueueItem};
 use super::job::{Completion, PinPurpose, StorageJob};
 use crate::ring::driver::requests::Requests;
-use crate::ring::driver::{Env, Exchange};
+use crate::ring::driver::{Env, ReplicaInteraction};
 use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId, RequestId};
 use crate::ring::meta::ClusterMap;
@@ -113,14 +113,14 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         let is_current = (self.mux.replica(range))
             .is_some_and(|replica| replica.me().incarnation == incarnation);
         if is_current {
-            self.notify_observer(range, Exchange::Input(&input));
+            self.notify_observer(range, ReplicaInteraction::Input(&input));
             self.step(now, MuxInput::Range(range, input));
         }
     }
 
-    pub fn notify_observer(&self, range: RangeId, exchange: Exchange<'_>) {
+    pub fn notify_observer(&self, range: RangeId, interaction: ReplicaInteraction<'_>) {
         if let Some(observer) = &self.env.options.observer {
-            observer.on_exchange(range, exchange);
+            observer.on_interaction(range, interaction);
         }
     }
 
@@ -178,7 +178,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             MuxEffect::Call(call) => out.upcalls.push(Upcall::Call(call)),
             MuxEffect::Reclaim(range) => out.upcalls.push(Upcall::Reclaim(range)),
             MuxEffect::CreateReplica { range, me } => {
-                self.notify_observer(range, Exchange::Created(me));
+                self.notify_observer(range, ReplicaInteraction::Created(me));
                 let new = || EffectQueue::new(me.incarnation);
                 let queue = self.queues.entry(range).or_insert_with(new);
                 out.recreates_replica |= !queue.is_idle();
@@ -201,7 +201,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     }
 
     fn route_range_effect(&mut self, range: RangeId, effect: Effect, out: &mut Outbox<S, R>) {
-        self.notify_observer(range, Exchange::Effect(&effect));
+        self.notify_observer(range, ReplicaInteraction::Effect(&effect));
         let Some(queue) = self.queues.get_mut(&range) else {
             return;
         };

@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::proposer::retry::Attempts;
 use super::remote::calls::{Procedure, WatchCall, encode};
 use super::response::into_reply;
-use super::rounds::retry::Attempts;
-use super::{Cluster, Consistency, Env, Handles, Logs, Rounds, Shards};
+use super::{Cluster, Consistency, Env, Handles, Logs, Proposer, Shards};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::PeerMessage;
@@ -87,20 +87,20 @@ pub struct Watches<S: Storage, R: Runtime> {
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
     logs: Arc<Logs<S, R>>,
-    rounds: Arc<Rounds<S, R>>,
+    proposer: Arc<Proposer<S, R>>,
     registry: Arc<Registry>,
     remote: Arc<Mutex<RemoteWatches>>,
     next_number: AtomicU64,
 }
 
 impl<S: Storage, R: Runtime> Watches<S, R> {
-    pub fn new(handles: &Handles<S, R>, rounds: &Arc<Rounds<S, R>>) -> Self {
+    pub fn new(handles: &Handles<S, R>, proposer: &Arc<Proposer<S, R>>) -> Self {
         Self {
             env: Arc::clone(&handles.env),
             cluster: Arc::clone(&handles.cluster),
             shards: Arc::clone(&handles.shards),
             logs: Arc::clone(&handles.logs),
-            rounds: Arc::clone(rounds),
+            proposer: Arc::clone(proposer),
             registry: Arc::default(),
             remote: Arc::default(),
             // A random start keeps this process's watch numbers distinct from those of earlier processes.
@@ -165,7 +165,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                 database,
                 keys: keys.clone(),
             };
-            let registered = match self.shards.leads(range) || !self.cluster.is_upgraded() {
+            let registered = match self.shards.leads(range) || !self.cluster.supports_semantics_v4()
+            {
                 true => self.register(range, call, u64::MAX).await,
                 false => {
                     (Procedure::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
@@ -185,7 +186,9 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                 return Ok(WatchResult { keys, registration });
             }
             // `WATCH` changes no data, so a retry is always safe.
-            let retry = self.rounds.retry(&Outcome::NotLeader(None), &mut attempts);
+            let retry = self
+                .proposer
+                .retry(&Outcome::NotLeader(None), &mut attempts);
             if let Some(response) = retry.await {
                 return Err(into_reply(response));
             }
@@ -211,7 +214,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             return Err(Outcome::NotLeader(None));
         }
         let read = Command::Watch(keys.clone()).in_database(database);
-        let fingerprints = (self.rounds).run_on(range, &read, Consistency::default());
+        let fingerprints = (self.proposer).run_on(range, &read, Consistency::default());
         let fingerprints = into_reply(fingerprints.await);
         match self.shards.term_as_leader(range) {
             Some(term) => {
@@ -223,7 +226,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
                 };
                 self.registry.add(id, &keys, scope);
             }
-            None if self.cluster.is_upgraded() => return Err(Outcome::NotLeader(None)),
+            None if self.cluster.supports_semantics_v4() => return Err(Outcome::NotLeader(None)),
             // During an upgrade, the leader may not support remote registration. Without a registration, the transaction
             // aborts.
             None => {}

@@ -40,7 +40,7 @@ pub(super) fn check(replica: &Replica, last_checked: LogId) -> Check {
         Role::Leader(leadership) => {
             check_leader(replica, leadership)?;
             check_writes(replica, leadership)?;
-            check_gate(replica, leadership)?;
+            check_write_pause(replica, leadership)?;
             let mut followers = leadership.followers.values();
             followers.try_for_each(|follower| check_progress(replica, leadership, follower))
         }
@@ -112,15 +112,15 @@ fn check_log(replica: &Replica, last_checked: LogId) -> Check {
 fn check_flags(replica: &Replica) -> Check {
     let (state, following) = (replica.state, &replica.following);
     require(
-        state.flagged == following.nonce.is_some(),
-        "a replica has a nonce exactly while it is flagged",
+        state.may_have_lost_entries == following.nonce.is_some(),
+        "a replica has a nonce exactly while it is lossy",
     )?;
     require(
-        state.flagged || following.clear_flag_at.is_none(),
-        "only a flagged replica waits to clear its flag",
+        state.may_have_lost_entries || following.clear_loss_flag_at.is_none(),
+        "only a lossy replica waits to clear its data-loss flag",
     )?;
     require(
-        !state.void || following.matched == 0,
+        !state.has_diverged || following.matched == 0,
         "a void replica has verified no entry",
     )
 }
@@ -153,8 +153,8 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
     let (state, log, me) = (replica.state, &replica.log, replica.me.node);
     require(state.vote == Some(me), "a leader has voted for itself")?;
     require(
-        !state.flagged && !state.void,
-        "a leader is neither flagged nor void",
+        !state.may_have_lost_entries && !state.has_diverged,
+        "a leader is neither lossy nor void",
     )?;
     require(
         replica.following.leader().is_none() && replica.following.incoming.is_none(),
@@ -212,14 +212,14 @@ fn check_writes(replica: &Replica, leadership: &Leadership) -> Check {
     )
 }
 
-fn check_gate(replica: &Replica, leadership: &Leadership) -> Check {
-    let Some(gate) = &leadership.gate else {
+fn check_write_pause(replica: &Replica, leadership: &Leadership) -> Check {
+    let Some(pause) = &leadership.write_pause else {
         return Ok(());
     };
     let unapplied = replica.applied.index + 1..=replica.log.last().index;
     require(
-        (gate.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
-        "the write gate waits only for entries that are yet to be applied",
+        (pause.draining).is_none_or(|(_, index)| unapplied.contains(&index)),
+        "a write pause waits only for entries that are yet to be applied",
     )?;
     let bytes_of = |input: &Input| match input {
         Input::Propose { payloads, .. } => Some(payloads.iter().map(|payload| payload.len()).sum()),
@@ -227,8 +227,8 @@ fn check_gate(replica: &Replica, leadership: &Leadership) -> Check {
         _ => None,
     };
     require(
-        gate.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(gate.waiting_bytes),
-        "only writes wait at the write gate, and their size is their sum",
+        pause.waiting.iter().map(bytes_of).sum::<Option<usize>>() == Some(pause.waiting_bytes),
+        "only writes wait during a write pause, and their size is their sum",
     )
 }
 

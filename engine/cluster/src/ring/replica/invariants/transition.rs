@@ -19,7 +19,7 @@ pub(super) struct StateSummary {
     config_index: Index,
     is_leader: bool,
     is_candidate: bool,
-    is_gate_closed: bool,
+    are_writes_paused: bool,
     has_requested_handover: bool,
     is_installing: bool,
     is_terminated: bool,
@@ -40,7 +40,7 @@ impl StateSummary {
             config_index: log.config_index(),
             is_leader: replica.is_leader(),
             is_candidate: replica.is_candidate(),
-            is_gate_closed: replica.is_gate_closed(),
+            are_writes_paused: replica.are_writes_paused(),
             has_requested_handover: replica.campaigning_successor().is_some(),
             is_installing: replica.following.is_installing(),
             is_terminated: replica.is_terminated,
@@ -68,8 +68,8 @@ pub(super) fn check(before: &StateSummary, replica: &Replica) -> Check {
         "a change of the term, the vote or a flag is logged",
     )?;
     require(
-        new.void || !old.void || replica.recovery_request.is_some(),
-        "only a snapshot or a recovery repairs a void replica",
+        new.has_diverged || !old.has_diverged || replica.recovery_request.is_some(),
+        "only a snapshot or a recovery repairs a diverged replica",
     )?;
     check_log(before, replica)?;
     check_leader(before, replica)
@@ -139,9 +139,9 @@ fn check_leader(before: &StateSummary, replica: &Replica) -> Check {
     )?;
     // Entries that the driver has logged under exclusive ownership are not in memory, and are commands.
     let may_be_command = |index| log.entry(index).is_none_or(|entry| entry.is_command());
-    let gate_stayed_closed = before.is_gate_closed && replica.is_gate_closed();
+    let stayed_paused = before.are_writes_paused && replica.are_writes_paused();
     require(
-        !gate_stayed_closed || !(before.last.index + 1..=last.index).any(may_be_command),
+        !stayed_paused || !(before.last.index + 1..=last.index).any(may_be_command),
         "no write passes a closed write gate",
     )?;
     if replica.commit == before.commit.index {

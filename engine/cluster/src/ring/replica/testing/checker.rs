@@ -298,7 +298,7 @@ impl Checker {
     }
 
     /// Handles an election by replicas that may have lost log entries. Committed entries that the new leader lacks are gone.
-    pub(super) fn on_flagged_election(&mut self, term: Term, shadow: &ShadowLog) {
+    pub(super) fn on_lossy_election(&mut self, term: Term, shadow: &ShadowLog) {
         self.min_checked_term = term;
         let common_prefix = self.committed.iter().take_while(|committed| {
             let index = committed.id.index;

@@ -58,7 +58,7 @@ pub(in crate::ring::replica) struct Cluster {
     /// Whether disks serve optional log reads too, and not only those required after a snapshot.
     pub(super) retains_log: bool,
     /// Whether replicas use the messages of semantics version 4 (release 0.2.0).
-    pub(super) is_upgraded: bool,
+    pub(super) supports_semantics_v4: bool,
     /// Violations that the replicas' own invariant checks have reported since the last step.
     broken_invariants: Violations,
     effects: Vec<Effect>,
@@ -113,7 +113,7 @@ impl Cluster {
             events: Vec::new(),
             is_tracing: false,
             retains_log: false,
-            is_upgraded: false,
+            supports_semantics_v4: false,
             broken_invariants,
             effects: Vec::new(),
             seed,
@@ -191,11 +191,11 @@ impl Cluster {
         self.checker.step += 1;
         let now = self.now_of(id);
         let mut effects = std::mem::take(&mut self.effects);
-        let is_upgraded = self.is_upgraded;
+        let supports_semantics_v4 = self.supports_semantics_v4;
         let Some(replica) = &mut self.node_mut(id).replica else {
             return;
         };
-        replica.set_upgraded(is_upgraded);
+        replica.set_supports_semantics_v4(supports_semantics_v4);
         replica.step(now, input, &mut effects);
         replica.flush(now, &mut effects);
         for effect in effects.drain(..) {
@@ -341,12 +341,12 @@ impl Cluster {
     fn on_event(&mut self, id: NodeId, event: Event) {
         if let Event::Elected {
             term,
-            by_flagged: true,
+            by_lossy_votes: true,
             ..
         } = event
         {
             let shadow = &self.nodes[id.0 as usize - 1].shadow;
-            self.checker.on_flagged_election(term, shadow);
+            self.checker.on_lossy_election(term, shadow);
         }
         if self.is_tracing {
             self.events.push((id, event));

@@ -439,7 +439,7 @@ impl Disk {
     pub(super) fn lose_power(&mut self, extra: usize) {
         self.crash(extra.min(self.written));
         if self.policy == FsyncPolicy::EverySecond {
-            self.synced.state.flagged = true;
+            self.synced.state.may_have_lost_entries = true;
         }
     }
 

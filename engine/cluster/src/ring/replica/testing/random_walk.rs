@@ -100,7 +100,7 @@ impl RandomWalk {
             rng,
         };
         walker.cluster.is_tracing = self.traced;
-        walker.cluster.is_upgraded = self.seed % 2 == 1;
+        walker.cluster.supports_semantics_v4 = self.seed % 2 == 1;
         walker.cluster.retains_log = self.seed % 3 == 1;
         walker.cluster.run(1_000);
         for _ in 0..self.actions {
@@ -426,8 +426,8 @@ impl Cluster {
             members.contains(&disk.me())
                 && disk.state().at == state.at
                 && disk.state().digest() == state.digest()
-                && !flags.void
-                && !flags.flagged
+                && !flags.has_diverged
+                && !flags.may_have_lost_entries
         };
         let connected = self.nodes_connected_to(&members);
         !replica.configuration().is_joint()
@@ -496,7 +496,10 @@ impl Cluster {
                 replica.stored(),
                 replica.commit(),
                 replica.applied(),
-                (replica.state().flagged, replica.state().void),
+                (
+                    replica.state().may_have_lost_entries,
+                    replica.state().has_diverged
+                ),
                 replica.configuration(),
             )
         };

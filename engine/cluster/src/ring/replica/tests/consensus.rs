@@ -156,7 +156,7 @@ fn a_weak_read_reports_its_staleness() {
 
 #[test]
 fn losing_leadership_makes_pending_writes_unknown() {
-    assert_detected(Mutation::CallItNotWritten, "not written", |mutation| {
+    assert_detected(Mutation::RejectPendingWrites, "not written", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
         let write = cluster.push(1);

@@ -58,8 +58,8 @@ fn a_corrupted_follower_is_detected() {
     check("outstanding appends", |it| it.state_append = 99);
     check("terms never decrease", |it| push_in_term(it, 0));
     check("future term", |it| push_in_term(it, 99));
-    check("has a nonce", |it| it.state.flagged = true);
-    check("a void replica", |it| it.state.void = true);
+    check("has a nonce", |it| it.state.may_have_lost_entries = true);
+    check("a void replica", |it| it.state.has_diverged = true);
     check("follow itself", |it| it.follow(it.me));
     check("candidate has voted", |it| it.become_candidate());
 }
@@ -68,7 +68,7 @@ fn a_corrupted_follower_is_detected() {
 fn a_corrupted_leader_is_detected() {
     let check = |invariant, change| assert_violates(replica(LEADER), invariant, change);
     check("voted for itself", |it| it.state.vote = None);
-    check("nor void", |it| it.state.void = true);
+    check("nor void", |it| it.state.has_diverged = true);
     check("has ended", |it| it.is_terminated = true);
     check("entries of its term", |it| leadership(it).term_start = 0);
     check("other members", |it| {
@@ -100,9 +100,9 @@ fn a_forbidden_transition_is_detected() {
     committed.commit += 1;
     assert_violates(committed, "revoke a commit", |it| it.commit -= 1);
 
-    let mut gated = replica(LEADER);
-    gated.close_gate(9);
-    assert_violates(gated, "passes a closed write gate", |it| {
+    let mut paused = replica(LEADER);
+    paused.pause_writes(9);
+    assert_violates(paused, "passes a closed write gate", |it| {
         it.append(Content::Command("write".into()));
     });
 }
@@ -170,7 +170,7 @@ fn a_later_leader_may_replace_a_committed_entry_that_is_not_applied() {
     replica.step(replica.now, Input::Message(message), &mut Vec::new());
     assert_eq!(replica.commit(), commit - 1);
     assert_eq!(replica.last().term, replica.term());
-    assert!(!replica.state().void);
+    assert!(!replica.state().has_diverged);
 }
 
 #[test]

@@ -11,12 +11,12 @@ fn walk(mutation: Mutation, seed: u64) -> RandomWalk {
         _ => (3, 2, 2),
     };
     let policy = match mutation {
-        Mutation::ForgetAmnesia => FsyncPolicy::EverySecond,
+        Mutation::IgnorePossibleLoss => FsyncPolicy::EverySecond,
         _ => FsyncPolicy::Always,
     };
     let mut faults = FaultRates::default();
     match mutation {
-        Mutation::ForgetAmnesia => faults.power_loss = 60,
+        Mutation::IgnorePossibleLoss => faults.power_loss = 60,
         Mutation::ChangeAtOnce => faults.config_change = 250,
         Mutation::IgnoreIncarnation => faults.config_change = 500,
         Mutation::RunAhead => faults.crash = 60,
@@ -72,7 +72,7 @@ fn random_walks_detect_every_mutation() {
         Mutation::StepBackUnswept,
         // These need a driver, and the driver's tests cover them.
         Mutation::IgnoreReceipts,
-        Mutation::FenceUndrained,
+        Mutation::RunBeforeDrain,
     ];
     // Rules 16 and later concern whole nodes, so they need a driver too.
     let mutations = Mutation::ALL

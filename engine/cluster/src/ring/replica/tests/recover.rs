@@ -90,7 +90,7 @@ fn recovery_is_rejected_while_there_is_a_leader() {
 }
 
 #[test]
-fn a_flagged_replica_can_be_recovered() {
+fn a_lossy_replica_can_be_recovered() {
     let mut cluster = cluster_with((3, 1, 1), 3, None, FsyncPolicy::EverySecond);
     cluster.lose_power(1);
     for node in [2, 3] {
@@ -99,11 +99,11 @@ fn a_flagged_replica_can_be_recovered() {
     }
     cluster.run(3_000);
     assert_eq!(cluster.leader(), None);
-    assert!(cluster.replica(2).state().flagged);
+    assert!(cluster.replica(2).state().may_have_lost_entries);
     cluster.recover(2);
     cluster.run(200);
     assert_eq!(cluster.leader(), Some(2));
-    assert!(!cluster.replica(2).state().flagged);
+    assert!(!cluster.replica(2).state().may_have_lost_entries);
     // Node 3 is notified that it is no longer a member.
     cluster.run(2_000);
     assert!(!cluster.has_replica(3));

@@ -34,7 +34,7 @@ fn a_voter_that_has_lost_its_state_probes() {
     let voter = cluster.replica(2);
     let (me, configuration) = (voter.me(), voter.configuration().clone());
     let mut replica = Replica::bootstrap(voter.id(), me, configuration, Options::default(), 1);
-    replica.state.void = true;
+    replica.state.has_diverged = true;
     let mut effects = Vec::new();
     for now_ms in (1..5_000).step_by(50) {
         let now = Now {

@@ -87,7 +87,7 @@ fn a_follower_that_lags_is_skipped() {
     cluster.stall_disk(3);
     scrub(&mut cluster);
     assert_eq!(cluster.mismatches(), Vec::<u64>::new());
-    assert!(!cluster.replica(3).state().void);
+    assert!(!cluster.replica(3).state().has_diverged);
     cluster.resume_disk(3);
     cluster.run(500);
     scrub(&mut cluster);
@@ -108,7 +108,7 @@ fn a_late_scrub_request_causes_no_mismatch() {
 }
 
 #[test]
-fn a_replica_being_replaced_stays_flagged_until_it_has_caught_up() {
+fn a_replica_being_replaced_stays_lossy_until_it_has_caught_up() {
     let mut cluster = traced_cluster((3, 2, 2));
     cluster.corrupt_state(2);
     cluster.scrub(1);
@@ -120,10 +120,10 @@ fn a_replica_being_replaced_stays_flagged_until_it_has_caught_up() {
         }
     }
     let state = cluster.replica(2).state();
-    assert!(state.void && state.flagged);
+    assert!(state.has_diverged && state.may_have_lost_entries);
     assert_converges(&mut cluster, 5_000);
     let state = cluster.replica(2).state();
-    assert!(!state.void && !state.flagged);
+    assert!(!state.has_diverged && !state.may_have_lost_entries);
     cluster.check_acknowledged();
 }
 
@@ -135,7 +135,7 @@ fn a_duplicate_replace_message_is_ignored() {
     let captured = capture(&mut cluster, 400, 10, is_replace);
     assert!(!captured.is_empty() && cluster.has_converged());
     cluster.replay(captured);
-    assert!(!cluster.replica(2).state().void);
+    assert!(!cluster.replica(2).state().has_diverged);
 }
 
 /// A leader with diverged state could apply nothing, and no replica would send it a snapshot.
@@ -158,7 +158,7 @@ fn a_candidate_found_to_be_divergent_stops_campaigning() {
         cluster.tick(2, 20);
     }
     cluster.replay(replace);
-    assert!(cluster.replica(2).state().void);
+    assert!(cluster.replica(2).state().has_diverged);
     cluster.quiesce();
     assert!(!cluster.replica(2).is_leader());
     assert_converges(&mut cluster, 5_000);

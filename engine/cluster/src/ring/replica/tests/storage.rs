@@ -31,7 +31,7 @@ fn a_process_crash_loses_no_acknowledged_writes() {
     }
     for node in 1..=3 {
         cluster.restart(node);
-        assert!(!cluster.replica(node).state().flagged);
+        assert!(!cluster.replica(node).state().may_have_lost_entries);
     }
     assert_converges(&mut cluster, 3_000);
     cluster.check_acknowledged();
@@ -57,23 +57,27 @@ fn with_lost_unsynced_write(mutation: Option<Mutation>) -> Cluster {
 }
 
 #[test]
-fn a_flagged_replica_does_not_vote() {
-    assert_detected(Mutation::ForgetAmnesia, "leader completeness", |mutation| {
-        let mut cluster = with_lost_unsynced_write(mutation);
-        assert!(cluster.replica(2).state().flagged);
-        cluster.run(4_000);
-        cluster
-    });
+fn a_lossy_replica_does_not_vote() {
+    assert_detected(
+        Mutation::IgnorePossibleLoss,
+        "leader completeness",
+        |mutation| {
+            let mut cluster = with_lost_unsynced_write(mutation);
+            assert!(cluster.replica(2).state().may_have_lost_entries);
+            cluster.run(4_000);
+            cluster
+        },
+    );
 }
 
 #[test]
-fn a_flagged_replica_counts_again_once_it_has_caught_up() {
+fn a_lossy_replica_counts_again_once_it_has_caught_up() {
     let mut cluster = with_lost_unsynced_write(None);
     cluster.run(2_000);
-    assert!(cluster.replica(2).state().flagged);
+    assert!(cluster.replica(2).state().may_have_lost_entries);
     cluster.heal();
     assert_converges(&mut cluster, 4_000);
-    assert!(!cluster.replica(2).state().flagged);
+    assert!(!cluster.replica(2).state().may_have_lost_entries);
     cluster.check_acknowledged();
     assert_no_violations(&cluster);
 }

@@ -270,10 +270,10 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
         check_keys(&process, range, &actual);
         match process
             .find_range(range)
-            .map(|replica| replica.state.flagged)
+            .map(|replica| replica.state.may_have_lost_entries)
         {
-            Some(true) => assert!(may_lose || torn, "the replica should not be flagged"),
-            Some(false) => assert!(!may_lose, "the replica should be flagged"),
+            Some(true) => assert!(may_lose || torn, "the replica should not be marked lossy"),
+            Some(false) => assert!(!may_lose, "the replica should be marked lossy"),
             None => {}
         }
     }
@@ -357,7 +357,7 @@ fn a_crash_at_any_operation_loses_nothing_that_was_synced() {
 }
 
 #[test]
-fn a_crash_at_any_operation_keeps_written_entries_or_flags_the_replica() {
+fn a_crash_at_any_operation_keeps_written_entries_or_marks_the_replica_lossy() {
     check_every_crash(Sync::EverySecond, None);
 }
 

@@ -10,15 +10,15 @@ fn with_entry(sync: Sync) -> Process {
     process
 }
 
-fn is_flagged(process: &Process) -> bool {
-    process.range(5).state.flagged
+fn is_lossy(process: &Process) -> bool {
+    process.range(5).state.may_have_lost_entries
 }
 
 #[test]
 fn a_process_crash_does_not_set_the_flag() {
     for sync in [Sync::Always, Sync::EverySecond, Sync::No] {
         let process = with_entry(sync).restart_with(CrashMode::ProcessKilled, options(sync));
-        assert!(!is_flagged(&process));
+        assert!(!is_lossy(&process));
         assert_eq!(process.entry_ids(5), [(4, 1)]);
     }
 }
@@ -31,7 +31,7 @@ fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
         (Sync::No, true),
     ] {
         let process = with_entry(sync).restart_with(CrashMode::PowerLoss, options(Sync::Always));
-        assert_eq!(is_flagged(&process), may_lose, "{sync:?}");
+        assert_eq!(is_lossy(&process), may_lose, "{sync:?}");
         if !may_lose {
             assert_eq!(process.entry_ids(5), [(4, 1)]);
         }
@@ -41,16 +41,16 @@ fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
 #[test]
 fn setting_and_clearing_the_flag_both_survive_restarts() {
     let process = with_entry(Sync::No).restart(CrashMode::PowerLoss);
-    assert!(is_flagged(&process));
+    assert!(is_lossy(&process));
     let process = process.kill().restart(CrashMode::PowerLoss).kill();
-    assert!(is_flagged(&process));
+    assert!(is_lossy(&process));
     let cleared = [Record::HardState(state(4, None))];
     process.log_until(5, &cleared, Durability::Synced).unwrap();
     let process = process.kill();
-    assert!(!is_flagged(&process));
+    assert!(!is_lossy(&process));
     assert_eq!(process.range(5).state, state(4, None));
     // Another power loss sets the data-loss flag again, overriding the record that cleared it.
-    assert!(is_flagged(&process.restart(CrashMode::PowerLoss)));
+    assert!(is_lossy(&process.restart(CrashMode::PowerLoss)));
 }
 
 #[test]
@@ -58,10 +58,10 @@ fn a_power_loss_after_a_clean_shutdown_does_not_set_the_flag() {
     let process = with_entry(Sync::No);
     process.block_on(process.store.close()).unwrap();
     let process = process.restart(CrashMode::PowerLoss);
-    assert!(!is_flagged(&process));
+    assert!(!is_lossy(&process));
     assert_eq!(process.entry_ids(5), [(4, 1)]);
     // The second run does not shut down cleanly.
-    assert!(is_flagged(&process.restart(CrashMode::PowerLoss)));
+    assert!(is_lossy(&process.restart(CrashMode::PowerLoss)));
 }
 
 #[test]
@@ -74,10 +74,10 @@ fn a_torn_wal_tail_sets_the_flag() {
     // Append garbage, as a torn write would, and leave the synced bytes intact.
     storage.tamper(&segment.unwrap(), |bytes| bytes.extend_from_slice(&[9; 20]));
     let process = Process::start_with(&storage, options(Sync::Always)).unwrap();
-    assert!(is_flagged(&process));
+    assert!(is_lossy(&process));
     assert_eq!(process.entry_ids(5), [(4, 1)]);
     let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
-    assert!(is_flagged(&process));
+    assert!(is_lossy(&process));
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn unsynced_records_are_synced_when_reopening_with_sync_always() {
     let process = with_entry(Sync::No).kill();
     // The next run syncs the existing WAL before it records the stricter sync policy.
     let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
-    assert!(!is_flagged(&process));
+    assert!(!is_lossy(&process));
     let process = process.restart_with(CrashMode::PowerLoss, options(Sync::Always));
-    assert!(!is_flagged(&process));
+    assert!(!is_lossy(&process));
     assert_eq!(process.entry_ids(5), [(4, 1)]);
 }
 
@@ -105,7 +105,7 @@ fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
         assert_eq!(process.get(5, 1), None);
         process.storage.set_plan(Plan::new());
         let process = process.restart_with(mode, options(Sync::Always));
-        assert!(is_flagged(&process), "{mode:?}");
+        assert!(is_lossy(&process), "{mode:?}");
         assert!(process.entry_ids(5).starts_with(&[(4, 1)]), "{mode:?}");
         // The WAL is usable again.
         let next = process.entry_ids(5).len() as u64 + 1;

@@ -38,7 +38,7 @@ fn every_kind_of_record_is_recovered() {
     let mut records = as_records(&entries);
     records.insert(0, Record::HardState(state(1, Some(7))));
     let mut newest = state(2, Some(9));
-    newest.void = true;
+    newest.has_diverged = true;
     records.push(Record::HardState(newest));
     records.push(Record::Truncate(4));
     process.log(2, &records);

@@ -45,9 +45,9 @@ fn check_recovery(process: Process, mode: CrashMode) {
     let process = process.restart(mode);
     assert_eq!(process.entry_ids(5), [(1, 3), (2, 4), (2, 5)]);
     // With this sync policy, power loss discards unsynced writes, so the replica may have lost entries.
-    let flagged = mode == CrashMode::PowerLoss;
+    let may_have_lost_entries = mode == CrashMode::PowerLoss;
     let expected = HardState {
-        flagged,
+        may_have_lost_entries,
         ..state(2, Some(7))
     };
     assert_eq!(process.range(5).state, expected);

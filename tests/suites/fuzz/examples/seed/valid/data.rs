@@ -2,8 +2,8 @@
 
 use trilith_cluster::ring::Mode;
 use trilith_fuzz::keyspace::{
-    COMMANDS, KEYSPACES, NOW_MS, PATCH_FLAG, TINY_LIMITS, VARIANTS, increment_payload,
-    maintenance_payloads, parse_commands, range_of_k,
+    COMMANDS, KEYSPACES, NOW_MS, PATCH_FLAG, TINY_LIMITS, VARIANTS, maintenance_payloads,
+    parse_commands, range_of_k, sample_build_increment,
 };
 use trilith_redis::archive::aof::encode;
 use trilith_redis::command::{
@@ -137,7 +137,7 @@ fn entries() -> SeedResult {
     for (name, payload) in names.into_iter().zip(maintenance_payloads()) {
         write("payload", name, &[], payload)?;
     }
-    write("payload", "build-step", &[], increment_payload(1))?;
+    write("payload", "build-step", &[], sample_build_increment(1))?;
     let mut receipts = Vec::new();
     for result in [&b""[..], b"result"] {
         Receipt {

@@ -36,7 +36,7 @@ pub fn write_all() -> SeedResult {
     lineage.push(5, 100, false);
     let claim = postcard::to_allocvec(&Claim {
         lineage,
-        is_flagged: false,
+        has_marked_replicas_lossy: false,
     })?;
     let verdict = postcard::to_allocvec(&Verdict::Copy("127.0.0.1:6379".into()))?;
     packet("health", health(), &[(7, &claim), (7, &verdict)])?;
@@ -146,7 +146,7 @@ fn notices() -> Vec<PeerMessage> {
             payload: "request".into(),
         },
         PeerMessage::LargeTransfer(1 << 28),
-        PeerMessage::Hold {
+        PeerMessage::KeyLock {
             owner: 1,
             keys: vec![2, 3],
         },

@@ -1,9 +1,9 @@
 //! The log of replicated ranges. A write is forwarded to its range's leader, and a read is forwarded to another node if the
 //! local replica cannot serve it.
 
-pub mod gate;
 mod piggyback;
 mod submit;
+pub mod write_pause;
 
 use std::sync::Arc;
 

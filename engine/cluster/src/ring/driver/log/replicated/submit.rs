@@ -100,7 +100,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             return round.lens.push(reads.len());
         };
         round.lens.extend(reads.iter().map(|_| 1));
-        let kind = match consistency.accepts_streaming && self.cluster.is_upgraded() {
+        let kind = match consistency.accepts_streaming && self.cluster.supports_semantics_v4() {
             true => PeerMessage::PagedReadRequest,
             false => PeerMessage::ReadRequest,
         };

@@ -124,8 +124,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             Box::pin(self.probe_headroom(ops)).await;
         }
         let has_writes = ops.iter().any(|op| op.kind != Kind::Read);
-        let _gate_guard = match has_writes {
-            true => Some(self.gate.enter().await),
+        let _admitted = match has_writes {
+            true => Some(self.admission.admit().await),
             false => None,
         };
         if self.env.is_delete_only() {

@@ -6,8 +6,8 @@
 use bytes::Bytes;
 
 use super::SoloLog;
+use super::admission::SoloPauseGuard;
 use super::append::AppendOutcome;
-use super::gate::ClosedGate;
 use crate::ring::driver::log::{Effects, ReadPoint};
 use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY};
 use crate::ring::effect::Outcome;
@@ -17,8 +17,8 @@ use crate::ring::store::{Submission, Ticket};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
-    pub async fn close_gate(&self) -> ClosedGate<'_> {
-        self.gate.close().await
+    pub async fn pause_writes(&self) -> SoloPauseGuard<'_> {
+        self.admission.pause().await
     }
 
     pub async fn read_point(&self, ranges: &[RangeId]) -> Result<ReadPoint, JobError> {
@@ -64,7 +64,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     pub async fn commit(
         &self,
-        gate: ClosedGate<'_>,
+        pause: SoloPauseGuard<'_>,
         point: &ReadPoint,
         effects: &mut Effects,
     ) -> Result<(), JobError> {
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             let writes = payloads.into_iter().map(write);
             self.append(owned, writes, ranges.into_iter(), &submission)?
         };
-        drop(gate);
+        drop(pause);
         match self.finish(ticket, &submission).await {
             AppendOutcome::Applied => Ok(()),
             AppendOutcome::Discarded => Err(RETRY),

@@ -5,10 +5,10 @@
 //! embedded store. An operation that cannot be appended directly, for example while its range is not on the fast path, is
 //! passed to the range's Raft replica.
 
+pub mod admission;
 mod append;
 mod exclusive;
 mod full;
-pub mod gate;
 pub mod pipeline;
 mod read;
 
@@ -23,7 +23,7 @@ use crate::ring::driver::{Env, Shard, Shards};
 use crate::ring::effect::Now;
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::mux::MuxInput;
-use gate::Gate;
+use admission::WriteAdmission;
 use trilith_store::{Runtime, Storage};
 
 /// The log of single-replica ranges, which appends directly to the WAL and bypasses Raft.
@@ -31,7 +31,7 @@ pub struct SoloLog<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     shards: Arc<Shards<S, R>>,
     owned: Arc<OwnedRanges>,
-    gate: Gate,
+    admission: WriteAdmission,
     /// The fallback for operations on ranges that are not on the fast path.
     replicated: ReplicatedLog<S, R>,
 }
@@ -42,7 +42,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             env: Arc::clone(&replicated.env),
             shards: Arc::clone(&replicated.shards),
             owned: Arc::clone(&replicated.clocks.owned),
-            gate: Gate::default(),
+            admission: WriteAdmission::default(),
             replicated,
         }
     }

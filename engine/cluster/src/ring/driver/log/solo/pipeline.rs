@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             let ahead = Vec::from_iter(commands.map(|command| (command, now_ms, 0)));
             Box::pin(store.read_ahead(&ahead)).await.ok()?;
         }
-        let _gate_guard = self.gate.enter().await;
+        let _admitted = self.admission.admit().await;
         let (ticket, submission, time_ms) =
             self.append_pipeline(plan, commands, run, consistency)?;
         let outcome = self.finish(ticket, &submission).await;

@@ -102,7 +102,7 @@ fn a_write_to_the_source_at_any_increment_is_not_lost() {
     // The write bypasses the key lock, like a write that was already in flight.
     let write = |cluster: &mut Cluster, leader: usize| {
         let (parts, write) = (&cluster.node(leader).inner, command("ZADD from 0 late"));
-        let written = parts.rounds.run_on(0, &write, Consistency::default());
+        let written = parts.proposer.run_on(0, &write, Consistency::default());
         assert_eq!(cluster.block_on(written), Ok(Reply::Int(1)));
     };
     at_every_increment("MOVE from 1", write, |cluster, reply| {

@@ -40,9 +40,9 @@ fn scripts_and_writes_from_all_nodes_are_serialised() {
 }
 
 #[test]
-fn a_write_gate_that_does_not_drain_the_log_loses_updates() {
+fn a_write_pause_that_does_not_drain_the_log_loses_updates() {
     let mut cluster = Cluster::standalone(3);
-    cluster.restart_with_mutation(Some(Mutation::FenceUndrained));
+    cluster.restart_with_mutation(Some(Mutation::RunBeforeDrain));
     assert!(!are_consecutive(&increment_concurrently(&cluster)));
 }
 

@@ -156,8 +156,8 @@ fn a_request_for_a_removed_replica_is_redirected_immediately() {
     let (cluster, range) = (Cluster::new(4, MAJORITY), range_of_key("key"));
     let non_replica = (0..4).find(|&index| cluster.range(index, range).is_none());
     let driver = &cluster.node(non_replica.unwrap()).inner;
-    let close_gate = |request| Input::CloseGate { request };
-    let outcome = cluster.block_on(driver.shards.request(range, Outcome::Unknown, close_gate));
+    let pause_writes = |request| Input::PauseWrites { request };
+    let outcome = cluster.block_on(driver.shards.request(range, Outcome::Unknown, pause_writes));
     let is_redirected = matches!(outcome, Outcome::NotLeader(Some(_)));
     assert!(is_redirected, "{outcome:?}");
 }

@@ -12,30 +12,30 @@ use trilith_store::{Runtime, Storage};
 
 /// Keeps a replica's write admission blocked. Dropping the guard unblocks it, so that a cancelled task blocks no
 /// writes.
-pub struct WriteGateGuard<'a, S: Storage, R: Runtime> {
+pub struct WritePauseGuard<'a, S: Storage, R: Runtime> {
     log: &'a ReplicatedLog<S, R>,
     range: RangeId,
     term: Term,
-    is_closed: bool,
+    is_paused: bool,
 }
 
 impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
-    pub async fn close_gate(
+    pub async fn pause_writes(
         &self,
         range: RangeId,
-    ) -> Result<(WriteGateGuard<'_, S, R>, ReadPoint), JobError> {
+    ) -> Result<(WritePauseGuard<'_, S, R>, ReadPoint), JobError> {
         // A range leaves the single-replica fast path only once the store has applied its entries.
         if self.env.is_read_only() && self.shards.lock(range).mux.is_granted(range) {
             return Err(JobError::Outcome(Outcome::Rejected(Rejection::ReadOnly)));
         }
-        let mut guard = WriteGateGuard {
+        let mut guard = WritePauseGuard {
             log: self,
             range,
             term: 0,
-            is_closed: true,
+            is_paused: true,
         };
-        let close = |request| Input::CloseGate { request };
-        match (self.shards.request(range, Outcome::NotLeader(None), close)).await {
+        let pause = |request| Input::PauseWrites { request };
+        match (self.shards.request(range, Outcome::NotLeader(None), pause)).await {
             Outcome::Done { at, .. } => guard.term = at.term,
             outcome => return Err(JobError::Outcome(outcome)),
         }
@@ -80,7 +80,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
+impl<S: Storage, R: Runtime> WritePauseGuard<'_, S, R> {
     /// Logs the writes in `effects` or, if there are none, confirms that the commands have read the newest state.
     pub async fn commit(
         mut self,
@@ -123,7 +123,7 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
             deadline_ms,
         };
         // The commit input unblocks write admission, and reaches the replica before the next await point.
-        self.is_closed = false;
+        self.is_paused = false;
         match log.shards.request(range, Outcome::Unknown, commit).await {
             Outcome::Done { .. } => Ok(()),
             outcome => Err(JobError::Outcome(outcome)),
@@ -131,10 +131,10 @@ impl<S: Storage, R: Runtime> WriteGateGuard<'_, S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime> Drop for WriteGateGuard<'_, S, R> {
+impl<S: Storage, R: Runtime> Drop for WritePauseGuard<'_, S, R> {
     fn drop(&mut self) {
-        if self.is_closed {
-            self.log.shards.input(self.range, Input::OpenGate);
+        if self.is_paused {
+            self.log.shards.input(self.range, Input::ResumeWrites);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Resolves the outcome of each operation into a response or a retry.
 
-use super::Rounds;
+use super::Proposer;
 use super::read::ReadResult;
 use super::response_buffer::ResponseBuffer;
 use crate::ring::driver::response::from_entry;
@@ -29,7 +29,7 @@ pub(super) struct RoundResult<'a> {
 
 /// Turns the outcomes of a command group's operations into responses or retries.
 pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
-    pub rounds: &'r Rounds<S, R>,
+    pub proposer: &'r Proposer<S, R>,
     pub consistency: Consistency,
     /// The time at which the group began, or last made progress.
     pub start_ms: u64,
@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
         buffer: &mut ResponseBuffer,
     ) -> RoundResult<'a> {
         let mut result = RoundResult::default();
-        let max_bytes = self.rounds.env.store.max_command_bytes();
+        let max_bytes = self.proposer.env.store.max_command_bytes();
         // A retried read may see a newer state, so the later reads of its range are retried too.
         let mut retried: SortedSet<RangeId> = SortedSet::new();
         for mut op in ops {
@@ -51,7 +51,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             let is_read = !op.is_write() && !op.is_piggybacked;
             let outcome = op.outcome.take();
             let is_completed = matches!(outcome, Some(Outcome::Done { .. } | Outcome::Read { .. }));
-            let is_stale = |at| is_read && self.rounds.is_stale(range, at, self.consistency);
+            let is_stale = |at| is_read && self.proposer.is_stale(range, at, self.consistency);
             let resolution = match outcome.filter(|_| !is_read || !retried.contains(&range)) {
                 None => Resolution::RetryNow(op),
                 Some(_) if is_read && buffer.ends_before(index) => continue,
@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
     /// The fast path for a GET that has its read index. Returns `None` unless it can be served from memory.
     #[inline]
     fn try_get(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
-        let Rounds { env, logs, .. } = self.rounds;
+        let Proposer { env, logs, .. } = self.proposer;
         let reply = (env.store).try_get(op.range, op.command?, index, || logs.time_of(op.range))?;
         let is_hit = !matches!(reply, Reply::Null);
         env.counters.record_reads(is_hit.into(), (!is_hit).into());
@@ -104,13 +104,18 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
 
     /// Runs a read that has its read index.
     async fn read<'a>(&self, mut op: Op<'a>, read_index: Option<u64>) -> Resolution<'a> {
-        let Rounds { env, shards, .. } = self.rounds;
+        let Proposer { env, shards, .. } = self.proposer;
         let Some(command) = op.command else {
             return Resolution::Respond(Err(Failure::Unknown));
         };
         let paging = Paging::direct(self.consistency.accepts_streaming);
-        let read =
-            (self.rounds).read_state(op.range, command, read_index, op.has_advanced_clock, paging);
+        let read = (self.proposer).read_state(
+            op.range,
+            command,
+            read_index,
+            op.has_advanced_clock,
+            paging,
+        );
         match read.await {
             Ok(ReadResult::Reply(reply)) => Resolution::Respond(Ok(reply)),
             Ok(ReadResult::StaleClock) => match shards.leader_of(op.range) {
@@ -132,23 +137,25 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
 
     /// Resolves an operation that failed, or whose outcome is unknown.
     fn resolve_failure<'a>(&self, mut op: Op<'a>, outcome: Outcome) -> Resolution<'a> {
-        let (rounds, start_ms) = (self.rounds, self.start_ms);
+        let (proposer, start_ms) = (self.proposer, self.start_ms);
         let is_read_only = outcome == Outcome::Rejected(Rejection::ReadOnly);
-        if is_read_only && rounds.logs.solo.waits_for_space(&op, start_ms) {
+        if is_read_only && proposer.logs.solo.waits_for_space(&op, start_ms) {
             return Resolution::RetryLater(op);
         } else if op.is_piggybacked && outcome == Outcome::Unknown {
             return Resolution::Respond(Err(Failure::Overtaken));
         } else if op.is_write() {
-            let response = rounds.resolve_write(&outcome, &mut op.no_quorum_since_ms, start_ms);
+            let response = proposer.resolve_write(&outcome, &mut op.no_quorum_since_ms, start_ms);
             return response.map_or(Resolution::RetryLater(op.retried()), Resolution::Respond);
-        } else if let Some(reply) = rounds.final_rejection(&outcome) {
+        } else if let Some(reply) = proposer.final_rejection(&outcome) {
             return Resolution::Respond(Ok(reply));
         }
         // Reads alternate between this node and others.
-        let was_local = op.next_node.is_none() && rounds.shards.has_replica(op.range);
+        let was_local = op.next_node.is_none() && proposer.shards.has_replica(op.range);
         op.next_node = match outcome {
-            Outcome::NotLeader(Some(node)) if node != rounds.env.id => Some(node),
-            _ if was_local => rounds.cluster.next_candidate(op.range, op.failed_attempts),
+            Outcome::NotLeader(Some(node)) if node != proposer.env.id => Some(node),
+            _ if was_local => proposer
+                .cluster
+                .next_candidate(op.range, op.failed_attempts),
             _ => None,
         };
         self.retry_read(op)
@@ -156,7 +163,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
 
     /// Retries a read after a backoff, unless it has timed out.
     fn retry_read<'a>(&self, op: Op<'a>) -> Resolution<'a> {
-        match self.rounds.has_timed_out(self.start_ms) {
+        match self.proposer.has_timed_out(self.start_ms) {
             true => Resolution::Respond(Err(Failure::NoLeader)),
             false => Resolution::RetryLater(op.retried()),
         }

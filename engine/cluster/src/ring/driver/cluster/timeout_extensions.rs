@@ -1,7 +1,7 @@
 //! Extends timeouts while large values are in transit (rule 7).
 //!
 //! Heartbeats are delayed while such a value is copied, sent and stored. An election would discard the write, and its retry
-//! would cause another election. The sender therefore first requests *slack* from every member: a timeout extension in
+//! would cause another election. The sender therefore first requests a timeout extension from every member, in
 //! proportion to the size.
 
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use trilith_store::sorted::SortedMap;
 
 /// Smaller transfers complete well within an election timeout.
 pub const LARGE_TRANSFER_BYTES: usize = 4 << 20;
-const MAX_SLACK_MS: u64 = 30_000;
+const MAX_EXTENSION_MS: u64 = 30_000;
 /// A leader's silence is attributed to a transfer if it starts at most this long before the request to extend timeouts.
 const WINDOW_BEFORE_MS: u64 = 200;
 /// A leader's silence is attributed to a transfer if it starts at most this long after the request to extend timeouts.
@@ -21,7 +21,7 @@ const ELECTION_MARGIN_MS: u64 = 2_000;
 /// The timeout extensions that this node grants and needs. They do not accumulate, so continuous large writes cannot mask a
 /// failure.
 #[derive(Default)]
-pub struct Slack {
+pub struct TimeoutExtensions {
     /// Maps each timeout extension, in milliseconds, to the time window in which a leader's silence must start to qualify.
     granted: SortedMap<u64, (u64, u64)>,
     /// The sizes of the large writes in progress for this node's clients.
@@ -30,31 +30,31 @@ pub struct Slack {
 
 /// A large write in progress. Its timeout extension is renewed until the guard is dropped.
 pub struct LargeWrite<'a> {
-    pub(super) slack: &'a Mutex<Slack>,
+    pub(super) extensions: &'a Mutex<TimeoutExtensions>,
     pub(super) bytes: usize,
 }
 
 impl Drop for LargeWrite<'_> {
     fn drop(&mut self) {
-        let writes = &mut self.slack.lock().writes;
+        let writes = &mut self.extensions.lock().writes;
         if let Some(index) = writes.iter().position(|&bytes| bytes == self.bytes) {
             writes.swap_remove(index);
         }
     }
 }
 
-impl Slack {
-    pub fn grant(&mut self, slack_ms: u64, now_ms: u64) {
-        let slack_ms = slack_ms.min(MAX_SLACK_MS);
+impl TimeoutExtensions {
+    pub fn grant(&mut self, extension_ms: u64, now_ms: u64) {
+        let extension_ms = extension_ms.min(MAX_EXTENSION_MS);
         let from_ms = now_ms.saturating_sub(WINDOW_BEFORE_MS);
-        let period = self.granted.entry(slack_ms).or_insert((from_ms, 0));
+        let period = self.granted.entry(extension_ms).or_insert((from_ms, 0));
         period.1 = now_ms + WINDOW_AFTER_MS;
     }
 
     /// Returns the current extension of leaders' and client requests' timeouts.
     pub fn current_ms(&mut self, now_ms: u64) -> u64 {
         (self.granted)
-            .retain(|slack_ms, (_, to_ms)| now_ms < *to_ms + slack_ms + ELECTION_MARGIN_MS);
+            .retain(|extension_ms, (_, to_ms)| now_ms < *to_ms + extension_ms + ELECTION_MARGIN_MS);
         self.granted.keys().copied().max().unwrap_or(0)
     }
 
@@ -62,6 +62,9 @@ impl Slack {
     pub fn for_silence_since(&self, last_seen_ms: u64) -> u64 {
         let granted = self.granted.iter();
         let covering = granted.filter(|(_, period)| (period.0..=period.1).contains(&last_seen_ms));
-        covering.map(|(&slack_ms, _)| slack_ms).max().unwrap_or(0)
+        covering
+            .map(|(&extension_ms, _)| extension_ms)
+            .max()
+            .unwrap_or(0)
     }
 }

@@ -14,20 +14,20 @@ use trilith_store::sorted::SortedMap;
 
 /// The advisory key locks of all nodes, by owner.
 #[derive(Default)]
-pub(crate) struct Holds {
-    by_owner: Mutex<SortedMap<u64, Hold>>,
+pub(crate) struct KeyLockTable {
+    by_owner: Mutex<SortedMap<u64, KeyLock>>,
     has_any: AtomicBool,
     released: Signal,
 }
 
-struct Hold {
+struct KeyLock {
     /// The hashes of the keys, in any database.
     keys: BTreeSet<u64>,
     /// The expiry time of the lease, if the key lock belongs to another node.
     lease_ms: Option<u64>,
 }
 
-impl Holds {
+impl KeyLockTable {
     #[inline]
     pub fn has_any(&self) -> bool {
         self.has_any.load(Relaxed)
@@ -42,8 +42,8 @@ impl Holds {
     #[inline]
     pub fn owner_of(&self, key: &[u8]) -> Option<u64> {
         let hash = self.has_any().then(|| hash_key(key))?;
-        let holds = self.by_owner.lock();
-        let found = holds.iter().find(|(_, hold)| hold.keys.contains(&hash));
+        let locks = self.by_owner.lock();
+        let found = locks.iter().find(|(_, lock)| lock.keys.contains(&hash));
         found.map(|(&owner, _)| owner)
     }
 
@@ -51,35 +51,35 @@ impl Holds {
     pub fn try_add(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
         let mut keys = BTreeSet::new();
         keys.extend(hashes);
-        let mut holds = self.by_owner.lock();
-        if let Some((&other, _)) = holds.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
+        let mut locks = self.by_owner.lock();
+        if let Some((&other, _)) = locks.iter().find(|(_, lock)| !lock.keys.is_disjoint(&keys)) {
             return Err(other);
         }
         let lease_ms = None;
-        holds.insert(owner, Hold { keys, lease_ms });
+        locks.insert(owner, KeyLock { keys, lease_ms });
         self.has_any.store(true, Relaxed);
         Ok(())
     }
 
     /// Creates a key lock, or adds keys to it and renews its lease. Does not check for conflicts.
     pub fn add(&self, owner: u64, keys: impl IntoIterator<Item = u64>, lease_ms: Option<u64>) {
-        let mut holds = self.by_owner.lock();
-        let hold = holds.entry(owner).or_insert_with(|| Hold {
+        let mut locks = self.by_owner.lock();
+        let lock = locks.entry(owner).or_insert_with(|| KeyLock {
             keys: BTreeSet::new(),
             lease_ms,
         });
-        hold.keys.extend(keys);
-        hold.lease_ms = lease_ms;
+        lock.keys.extend(keys);
+        lock.lease_ms = lease_ms;
         self.has_any.store(true, Relaxed);
     }
 
     /// The owners and key hashes of this node's non-empty key locks.
     pub fn local(&self) -> Vec<(u64, Vec<u64>)> {
-        let holds = self.by_owner.lock();
-        holds
+        let locks = self.by_owner.lock();
+        locks
             .iter()
-            .filter(|(_, hold)| hold.lease_ms.is_none() && !hold.keys.is_empty())
-            .map(|(&owner, hold)| (owner, hold.keys.iter().copied().collect()))
+            .filter(|(_, lock)| lock.lease_ms.is_none() && !lock.keys.is_empty())
+            .map(|(&owner, lock)| (owner, lock.keys.iter().copied().collect()))
             .collect()
     }
 
@@ -89,14 +89,14 @@ impl Holds {
 
     /// Releases the key locks whose leases have expired.
     pub fn expire(&self, now_ms: u64) {
-        self.retain(|_, hold| hold.lease_ms.is_none_or(|lease_ms| lease_ms > now_ms));
+        self.retain(|_, lock| lock.lease_ms.is_none_or(|lease_ms| lease_ms > now_ms));
     }
 
-    fn retain(&self, keep: impl Fn(u64, &Hold) -> bool) {
-        let mut holds = self.by_owner.lock();
-        holds.retain(|&owner, hold| keep(owner, hold));
-        self.has_any.store(!holds.is_empty(), Relaxed);
-        drop(holds);
+    fn retain(&self, keep: impl Fn(u64, &KeyLock) -> bool) {
+        let mut locks = self.by_owner.lock();
+        locks.retain(|&owner, lock| keep(owner, lock));
+        self.has_any.store(!locks.is_empty(), Relaxed);
+        drop(locks);
         self.released.notify();
     }
 

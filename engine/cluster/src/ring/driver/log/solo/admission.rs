@@ -6,7 +6,7 @@ use trilith_store::fifo_lock::{FifoGuard, FifoLock};
 
 /// A readers-writer lock that starves neither readers nor writers.
 #[derive(Default)]
-pub struct Gate {
+pub struct WriteAdmission {
     lock: RwLock<()>,
     /// The FIFO queue of all waiters. In the lock's own queue, writes would starve behind a series of scripts, and wake
     /// each other in a busy loop.
@@ -14,17 +14,17 @@ pub struct Gate {
 }
 
 /// Blocks write admission until it is dropped.
-pub type ClosedGate<'a> = (RwLockWriteGuard<'a, ()>, FifoGuard<'a>);
+pub type SoloPauseGuard<'a> = (RwLockWriteGuard<'a, ()>, FifoGuard<'a>);
 
-impl Gate {
+impl WriteAdmission {
     /// Waits for the writes in progress, and blocks new ones.
-    pub async fn close(&self) -> ClosedGate<'_> {
+    pub async fn pause(&self) -> SoloPauseGuard<'_> {
         let turn = self.queue.acquire().await;
         (self.lock.write().await, turn)
     }
 
     /// Waits until writes are admitted. They cannot be blocked again until the guard is dropped.
-    pub async fn enter(&self) -> RwLockReadGuard<'_, ()> {
+    pub async fn admit(&self) -> RwLockReadGuard<'_, ()> {
         if let Some(guard) = self.lock.try_read() {
             return guard;
         }

@@ -30,7 +30,7 @@ use trilith_store::{Runtime, Storage};
 const MAX_BUFFERED_READS: usize = 32;
 
 /// Runs operations on the logs of their ranges, and retries them.
-pub struct Rounds<S: Storage, R: Runtime> {
+pub struct Proposer<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
     shards: Arc<Shards<S, R>>,
@@ -38,7 +38,7 @@ pub struct Rounds<S: Storage, R: Runtime> {
     expiry: Arc<Expiry<S, R>>,
 }
 
-impl<S: Storage, R: Runtime> Rounds<S, R> {
+impl<S: Storage, R: Runtime> Proposer<S, R> {
     pub fn new(handles: &Handles<S, R>, expiry: &Arc<Expiry<S, R>>) -> Self {
         Self {
             env: Arc::clone(&handles.env),
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             return;
         }
         let mut resolver = Resolver {
-            rounds: self,
+            proposer: self,
             consistency,
             start_ms: self.env.now_ms(),
         };
@@ -199,7 +199,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
             if let Some(memory) = self.env.command_memory.try_reserve(bytes) {
                 return Some(memory);
             }
-            if self.env.deadline_clock_ms() >= start_ms + RETRY_TIMEOUT_MS + self.cluster.slack_ms()
+            if self.env.deadline_clock_ms()
+                >= start_ms + RETRY_TIMEOUT_MS + self.cluster.timeout_extension_ms()
             {
                 return None;
             }

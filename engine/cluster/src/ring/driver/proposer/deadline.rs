@@ -1,6 +1,6 @@
 //! Limits the time in which a client's write can be appended, so that it cannot overtake a later one (rule 17).
 
-use super::Rounds;
+use super::Proposer;
 use super::response_buffer::ResponseBuffer;
 use crate::ring::driver::client::MAX_HANDOVER_WAIT_MS;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
@@ -8,7 +8,7 @@ use crate::ring::driver::{Caller, Failure, Kind, Op};
 use crate::ring::replica::Mutation;
 use trilith_store::{Runtime, Storage};
 
-impl<S: Storage, R: Runtime> Rounds<S, R> {
+impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// Returns the deadline for the next attempt at `bytes` of writes that became ready to run at `start_ms`.
     ///
     /// # Errors
@@ -37,8 +37,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         // If the client is still connected, time in which this process was suspended does not count.
         let pause_ms = now_ms.saturating_sub(env.deadline_clock_ms());
         let paused_ms = env.outages.suspended_since_ms(start_ms, pause_ms, now_ms);
-        let slack_ms = transfer_ms.max(self.cluster.slack_ms());
-        let deadline_ms = start_ms + RETRY_TIMEOUT_MS + slack_ms + paused_ms;
+        let extension_ms = transfer_ms.max(self.cluster.timeout_extension_ms());
+        let deadline_ms = start_ms + RETRY_TIMEOUT_MS + extension_ms + paused_ms;
         if caller.is_disconnected() {
             Err(Failure::Abandoned)
         } else if now_ms >= deadline_ms {

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use super::Rounds;
+use super::Proposer;
 use crate::ring::driver::Consistency;
 use crate::ring::ids::{Index, LogId, RangeId};
 use trilith_redis::command::{Command, Paging, Reply};
@@ -17,7 +17,7 @@ pub enum ReadResult {
     Retry,
 }
 
-impl<S: Storage, R: Runtime> Rounds<S, R> {
+impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// Reads the local state: at `read_index` or later for a strong read, otherwise as it currently is.
     pub async fn read_state(
         &self,
@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
         // The index of a replica that has diverged from the leader's log is not comparable. One with a full disk may have
         // diverged undetected, but it notifies clients of no changes.
         let is_comparable = self.shards.replica_matches(range, |replica| {
-            !replica.state().void
+            !replica.state().has_diverged
                 && !replica.is_read_only()
                 && !replica.is_stalled()
                 && replica.may_be_stale(consistency.read_level())

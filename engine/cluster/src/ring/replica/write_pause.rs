@@ -1,10 +1,9 @@
-//! Write admission (the gate): pauses writes, so that the leader's driver can compute an entry from the state that all
+//! Write admission: pauses writes, so that the leader's driver can compute an entry from the state that all
 //! earlier entries have produced (rule 14).
 //!
-//! While admission is paused (the gate is closed), writes wait before they are appended. Once the log is applied, the driver
-//! runs its scripts and commits their effects as the next entry; the waiting writes follow. Heartbeats, reads and
-//! configuration entries pass. A pause does not outlive the leader's term, so effects are never appended at any other
-//! position.
+//! While admission is paused, writes wait before they are appended. Once the log is applied, the driver runs its scripts
+//! and commits their effects as the next entry; the waiting writes follow. Heartbeats, reads and configuration entries
+//! pass. A pause does not outlive the leader's term, so effects are never appended at any other position.
 
 use bytes::Bytes;
 
@@ -17,7 +16,7 @@ use trilith_redis::command::Reply;
 /// proves to its sender that it had no effect.
 const MAX_WAIT_MS: u64 = 1_000;
 
-pub(super) struct WriteGate {
+pub(super) struct WritePause {
     /// The request that paused write admission, and the index that must be applied before it gets its reply.
     pub draining: Option<(RequestId, Index)>,
     /// The deferred inputs that would append an entry, in order.
@@ -28,37 +27,37 @@ pub(super) struct WriteGate {
 }
 
 impl Replica {
-    fn gate_mut(&mut self) -> Option<&mut WriteGate> {
-        self.leadership_mut()?.gate.as_mut()
+    fn write_pause_mut(&mut self) -> Option<&mut WritePause> {
+        self.leadership_mut()?.write_pause.as_mut()
     }
 
-    pub(super) fn is_gate_closed(&self) -> bool {
-        matches!(&self.role, Role::Leader(leadership) if leadership.gate.is_some())
+    pub(super) fn are_writes_paused(&self) -> bool {
+        matches!(&self.role, Role::Leader(leadership) if leadership.write_pause.is_some())
     }
 
-    pub(super) fn close_gate(&mut self, request: RequestId) {
-        if let Err(rejection) = self.check_can_close_gate() {
+    pub(super) fn pause_writes(&mut self, request: RequestId) {
+        if let Err(rejection) = self.check_can_pause_writes() {
             return self.reply(request, rejection);
         }
-        let gate = WriteGate {
+        let pause = WritePause {
             draining: Some((request, self.log.last().index)),
             waiting: Vec::new(),
             waiting_bytes: 0,
             since_ms: self.now.monotonic_ms,
         };
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.gate = Some(gate);
+            leadership.write_pause = Some(pause);
         }
         self.report_drained();
     }
 
-    fn check_can_close_gate(&self) -> Result<(), Outcome> {
+    fn check_can_pause_writes(&self) -> Result<(), Outcome> {
         self.check_leader()?;
         if self.applied != self.log.last() {
             // The rest of the log may never be applied here.
             self.check_writable()?;
         }
-        if self.is_gate_closed() || self.is_clock_uncertain(self.now) {
+        if self.are_writes_paused() || self.is_clock_uncertain(self.now) {
             return Err(Outcome::Rejected(Rejection::Busy));
         }
         Ok(())
@@ -66,9 +65,9 @@ impl Replica {
 
     /// Replies to the request that paused write admission, once all earlier entries are applied.
     pub(super) fn report_drained(&mut self) {
-        let (at, skips_drain) = (self.applied, self.has_mutation(Mutation::FenceUndrained));
+        let (at, skips_drain) = (self.applied, self.has_mutation(Mutation::RunBeforeDrain));
         let is_drained = |&mut (_, last): &mut (RequestId, Index)| last <= at.index || skips_drain;
-        let drained = (self.gate_mut()).and_then(|gate| gate.draining.take_if(is_drained));
+        let drained = (self.write_pause_mut()).and_then(|pause| pause.draining.take_if(is_drained));
         if let Some((request, _)) = drained {
             let reply = Reply::OK;
             self.reply(request, Outcome::Done { reply, at });
@@ -76,16 +75,17 @@ impl Replica {
     }
 
     /// Queues a request while write admission is paused. `bytes` is the size of its payloads.
-    pub(super) fn wait_at_gate(&mut self, request: RequestId, input: Input, bytes: usize) {
+    pub(super) fn defer_write(&mut self, request: RequestId, input: Input, bytes: usize) {
         let (now_ms, max_bytes) = (self.now.monotonic_ms, self.options.uncommitted_bytes);
-        let Some(gate) = (self.gate_mut()).filter(|gate| gate.waiting_bytes <= max_bytes) else {
+        let Some(pause) = (self.write_pause_mut()).filter(|pause| pause.waiting_bytes <= max_bytes)
+        else {
             return self.reply(request, Outcome::Rejected(Rejection::Busy));
         };
-        if gate.waiting.is_empty() && gate.draining.is_none() {
-            gate.since_ms = now_ms;
+        if pause.waiting.is_empty() && pause.draining.is_none() {
+            pause.since_ms = now_ms;
         }
-        gate.waiting_bytes += bytes;
-        gate.waiting.push(input);
+        pause.waiting_bytes += bytes;
+        pause.waiting.push(input);
     }
 
     /// Appends the script effects that were computed while write admission was paused, and then the queued writes.
@@ -96,44 +96,44 @@ impl Replica {
         min_replicas: u8,
         deadline_ms: u64,
     ) {
-        let Some(gate) = self.take_gate() else {
+        let Some(pause) = self.take_write_pause() else {
             return self.reply(request, Outcome::NotLeader(self.leader()));
         };
         self.propose(request, vec![payload], min_replicas, deadline_ms);
-        self.release_waiters(gate);
+        self.release_waiters(pause);
     }
 
-    pub(super) fn open_gate(&mut self) {
-        if let Some(gate) = self.take_gate() {
-            self.release_waiters(gate);
+    pub(super) fn resume_writes(&mut self) {
+        if let Some(pause) = self.take_write_pause() {
+            self.release_waiters(pause);
         }
     }
 
-    fn take_gate(&mut self) -> Option<WriteGate> {
-        self.leadership_mut()?.gate.take()
+    fn take_write_pause(&mut self) -> Option<WritePause> {
+        self.leadership_mut()?.write_pause.take()
     }
 
     /// Processes the requests that waited for write admission. A replica that is no longer the leader rejects them as usual.
-    pub(super) fn release_waiters(&mut self, gate: WriteGate) {
-        if let Some((request, _)) = gate.draining {
+    pub(super) fn release_waiters(&mut self, pause: WritePause) {
+        if let Some((request, _)) = pause.draining {
             self.reply(request, Outcome::Rejected(Rejection::Busy));
         }
-        for input in gate.waiting {
+        for input in pause.waiting {
             self.handle_input(input);
         }
     }
 
-    pub(super) fn expire_gate(&mut self) {
+    pub(super) fn expire_write_pause(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let is_late = |gate: &&mut WriteGate| gate.since_ms + MAX_WAIT_MS <= now_ms;
-        let Some(gate) = self.gate_mut().filter(is_late) else {
+        let is_late = |pause: &&mut WritePause| pause.since_ms + MAX_WAIT_MS <= now_ms;
+        let Some(pause) = self.write_pause_mut().filter(is_late) else {
             return;
         };
-        if gate.draining.is_some() {
-            return self.open_gate();
+        if pause.draining.is_some() {
+            return self.resume_writes();
         }
-        gate.waiting_bytes = 0;
-        for input in std::mem::take(&mut gate.waiting) {
+        pause.waiting_bytes = 0;
+        for input in std::mem::take(&mut pause.waiting) {
             self.reject(&input, Outcome::Rejected(Rejection::Busy));
         }
     }

@@ -1,6 +1,6 @@
 //! The retry policy for writes that a leader has not executed, and the error replies for those that are not retried.
 
-use super::Rounds;
+use super::Proposer;
 use crate::ring::driver::response::RETRY_TIMEOUT_MS;
 use crate::ring::driver::{Caller, Failure, Response};
 use crate::ring::effect::{InvalidRequest, Outcome, Rejection};
@@ -39,7 +39,7 @@ impl Attempts {
     }
 }
 
-impl<S: Storage, R: Runtime> Rounds<S, R> {
+impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// Sleeps before the next attempt, with exponential backoff.
     pub(super) async fn back_off(&self, backoff_ms: &mut u64) {
         self.env.counters.quorum_waits.add(1);
@@ -92,7 +92,8 @@ impl<S: Storage, R: Runtime> Rounds<S, R> {
 
     /// Whether the retry timeout of a request that has had no effect has expired.
     pub(super) fn has_timed_out(&self, start_ms: u64) -> bool {
-        let is_late = (self.env).is_overdue(start_ms + RETRY_TIMEOUT_MS + self.cluster.slack_ms());
+        let is_late = (self.env)
+            .is_overdue(start_ms + RETRY_TIMEOUT_MS + self.cluster.timeout_extension_ms());
         self.env.counters.rejected.add(is_late.into());
         is_late
     }
