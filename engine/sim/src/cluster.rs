@@ -403,5 +403,5 @@ fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<Clus
 
 /// Whether a quorum guarantees that no acknowledged write is lost and no read is stale.
 pub(super) fn is_strong(quorum: Quorum) -> bool {
-    quorum.reads_are_strong() && quorum.writes_survive()
+    quorum.reads_are_strong() && quorum.writes_survive_failover()
 }

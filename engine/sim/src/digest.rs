@@ -62,7 +62,7 @@ impl Digest {
                 | PeerMessage::LargeTransfer(_)
                 | PeerMessage::KeyLock { .. }
                 | PeerMessage::Pages(_)
-                | PeerMessage::Inquiry(_)
+                | PeerMessage::StatusQuery(_)
                 | PeerMessage::Status { .. }
                 | PeerMessage::Watches { .. }
                 | PeerMessage::HostRequest { .. }

@@ -22,7 +22,7 @@ impl Simulation {
             let sizes = node.store().commands().data_size();
             for range in 0..self.setup.ranges() as u16 {
                 if let Some(tracked) = sizes.range_size(range)
-                    && let Some(Ok(())) = poll_now(node.store().measure(range))
+                    && let Some(Ok(())) = poll_now(node.store().measure_data_size(range))
                     && let Some(measured) = sizes.range_size(range)
                     && measured != tracked
                 {

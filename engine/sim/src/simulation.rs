@@ -102,9 +102,9 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
         ring: replica::Options {
             // Small, so that lagging replicas need the on-disk log or snapshots.
             retained_bytes: 1 << 10,
-            unapplied_bytes: 8 << 10,
+            max_unapplied_bytes: 8 << 10,
             scrub_bytes: 64 << 10,
-            message_bytes: 4 << 10,
+            max_message_bytes: 4 << 10,
             max_inflight: 8,
             trace: true,
             #[cfg(feature = "mutations")]

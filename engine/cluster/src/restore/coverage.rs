@@ -28,7 +28,7 @@ impl Inventory {
     /// gaps. `None` selects the latest state.
     pub fn chain_at(&self, seconds: Option<u64>) -> Option<&Chain> {
         let starts_in_time = |chain: &&Chain| {
-            let start = self.covered_by(chain).map(|covered| covered.from);
+            let start = self.restorable_span(chain).map(|covered| covered.from);
             seconds.is_none_or(|seconds| start.is_some_and(|start| start <= seconds))
         };
         let is_intact = |chain: &&Chain| self.chain_error(chain, "scanning an archive").is_none();
@@ -81,13 +81,13 @@ impl Inventory {
     }
 
     /// Returns the time intervals in which each range is complete, assuming that its final state holds until `last`.
-    pub fn covered_by_range(&self, last: u64) -> SortedMap<u32, Vec<TimeSpan>> {
+    pub fn restorable_spans_by_range(&self, last: u64) -> SortedMap<u32, Vec<TimeSpan>> {
         let mut by_range: SortedMap<u32, Vec<TimeSpan>> = SortedMap::new();
         for chain in &self.chains {
-            let Some(from) = self.covered_by(chain).map(|covered| covered.from) else {
+            let Some(from) = self.restorable_span(chain).map(|covered| covered.from) else {
                 continue;
             };
-            for (range, to) in self.end_by_range(chain, last) {
+            for (range, to) in self.last_complete_time_by_range(chain, last) {
                 let spans = by_range.entry(range).or_default();
                 spans.push(TimeSpan { from, to });
             }
@@ -97,7 +97,7 @@ impl Inventory {
     }
 
     /// Returns the last second in which each of a chain's initial ranges is complete.
-    fn end_by_range(&self, chain: &Chain, last: u64) -> SortedMap<u32, u64> {
+    fn last_complete_time_by_range(&self, chain: &Chain, last: u64) -> SortedMap<u32, u64> {
         let mut ends = SortedMap::new();
         let mut limit = last;
         for file in chain.files() {
@@ -148,14 +148,14 @@ fn ranges_with_gaps(scan: &ScanSummary) -> SortedSet<u32> {
 }
 
 /// Returns the time intervals in which every range is complete in at least one of the archives.
-pub fn covered_by_all(inventories: &[&Inventory], mode: Mode) -> Vec<TimeSpan> {
+pub fn cluster_restorable_spans(inventories: &[&Inventory], mode: Mode) -> Vec<TimeSpan> {
     let last_timestamp = |inventory: &&Inventory| inventory.last_timestamp();
     let Some(last) = inventories.iter().filter_map(last_timestamp).max() else {
         return Vec::new();
     };
     let mut by_range: SortedMap<u32, Vec<TimeSpan>> = SortedMap::new();
     for inventory in inventories {
-        for (range, mut covered) in inventory.covered_by_range(last) {
+        for (range, mut covered) in inventory.restorable_spans_by_range(last) {
             by_range.entry(range).or_default().append(&mut covered);
         }
     }

@@ -37,7 +37,7 @@ pub struct SnapshotCounts {
 }
 
 /// The label in reports for a key whose elements have unsupported deadlines.
-pub(super) const ELEMENT_DEADLINES: &str = "deadlines of a key's elements";
+pub(super) const ELEMENT_DEADLINES_LABEL: &str = "deadlines of a key's elements";
 
 impl SnapshotCounts {
     fn add(&mut self, item: &rdb::Item<'_>) {
@@ -141,7 +141,11 @@ impl Inventory {
     /// Returns the time intervals that can be restored.
     pub fn covered(&self) -> Vec<TimeSpan> {
         let chains = self.chains.iter();
-        TimeSpan::merged(chains.filter_map(|chain| self.covered_by(chain)).collect())
+        TimeSpan::merged(
+            chains
+                .filter_map(|chain| self.restorable_span(chain))
+                .collect(),
+        )
     }
 
     /// Returns the chain to load for a restore point, or for the latest state. Returns `None` if the restore point is not
@@ -151,14 +155,14 @@ impl Inventory {
             return self.chains.first();
         };
         let covers = |chain: &&Chain| {
-            let covered = self.covered_by(chain);
+            let covered = self.restorable_span(chain);
             covered.is_some_and(|covered| covered.contains(seconds))
         };
         self.chains.iter().find(covers)
     }
 
     /// Returns the time interval that a chain covers, or `None` if its files have no timestamps.
-    pub(super) fn covered_by(&self, chain: &Chain) -> Option<TimeSpan> {
+    pub(super) fn restorable_span(&self, chain: &Chain) -> Option<TimeSpan> {
         let mut from = None;
         if let Some(base) = &chain.base {
             let summary = self.summary(base)?;
@@ -286,7 +290,7 @@ pub(super) async fn summarise_rdb<R: storage::Reader>(
         let mut pieces = rdb.pieces();
         while pieces.next().await?.is_some() {}
         if pieces.has_deadlines() {
-            counts.add_unsupported(ELEMENT_DEADLINES);
+            counts.add_unsupported(ELEMENT_DEADLINES_LABEL);
         }
     }
     if let Some(ending) = rdb.file_end() {
@@ -302,7 +306,10 @@ pub(super) fn parse_seconds(value: &[u8]) -> Option<u64> {
 }
 
 /// Returns the offset of an AOF's first command: after the RDB preamble, if there is one.
-pub(super) async fn commands_start<R: storage::Reader>(reader: &R, object: &Object) -> Result<u64> {
+pub(super) async fn first_command_offset<R: storage::Reader>(
+    reader: &R,
+    object: &Object,
+) -> Result<u64> {
     if !begins_with_rdb(reader).await? {
         return Ok(0);
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::interpret::{Databases, Deferral, Interpreter, Key};
-use super::inventory::{ELEMENT_DEADLINES, commands_start, parse_seconds};
+use super::inventory::{ELEMENT_DEADLINES_LABEL, first_command_offset, parse_seconds};
 use super::ranges::RangeFilter;
 use super::report::{FileFormat, FileReport, Progress, Report, TornTail};
 use super::sink::Sink;
@@ -58,7 +58,7 @@ pub async fn load_aof<R: storage::Reader, K: Sink>(
     progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, 2 * reader.len(), progress);
-    let start = commands_start(&reader, &object).await?;
+    let start = first_command_offset(&reader, &object).await?;
     let commands = Reader::new(reader.clone(), object.clone()).start_at(start);
     let scanner = Scanner::new(commands).until(options.until);
     let scan = scanner.run(|_| {}).await?;
@@ -128,14 +128,14 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         {
             return Ok(None);
         }
-        self.count(offset);
+        self.count_item(offset);
         self.interpreter.offset = offset;
         let key = self.interpreter.key(Bytes::copy_from_slice(name));
         Ok(self.interpreter.check_key_limits(&key)?.then_some(key))
     }
 
     /// Counts an item, and periodically reports progress up to `offset`.
-    fn count(&mut self, offset: u64) {
+    fn count_item(&mut self, offset: u64) {
         self.status.items += 1;
         if self.status.items.is_multiple_of(PROGRESS_INTERVAL_ITEMS) {
             self.status.bytes = self.completed_bytes + offset;
@@ -260,7 +260,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             return Ok(());
         };
         let mut pieces = rdb.pieces();
-        if interpreter.needs_stand_ins() {
+        if interpreter.needs_pending_entry_placeholders() {
             Box::pin(pieces.add_dummy_entries()).await?;
         }
         while let Some(piece) = pieces.next().await? {
@@ -269,7 +269,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 .await?;
         }
         if pieces.has_deadlines() {
-            interpreter.handle_unsupported(ELEMENT_DEADLINES, &key.to_string())?;
+            interpreter.handle_unsupported(ELEMENT_DEADLINES_LABEL, &key.to_string())?;
         }
         interpreter
             .end_value(key, deadline_ms, sink_deadline_ms)
@@ -329,7 +329,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                             Box::pin(self.interpreter.set_long_string(command, &commands)).await?
                         }
                     }
-                    self.count(offset);
+                    self.count_item(offset);
                 }
                 Item::Annotation {
                     kind: AnnotationKind::Timestamp(seconds),

@@ -30,7 +30,7 @@ pub(crate) mod testing;
 mod tests;
 
 pub use aof_dir::{AofDir, ScanDepth};
-pub use coverage::{RangeCoverage, covered_by_all};
+pub use coverage::{RangeCoverage, cluster_restorable_spans};
 pub use export::{ExportStats, export_rdb};
 pub use interpret::{to_client_form, written_keys};
 pub use inventory::{

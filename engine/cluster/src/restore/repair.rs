@@ -1,6 +1,6 @@
 //! Truncates the torn or corrupt tail of a file, and saves the tail in a separate file.
 
-use super::inventory::commands_start;
+use super::inventory::first_command_offset;
 use trilith_redis::archive::aof::{self, Scanner, names};
 use trilith_redis::archive::temp_file_for;
 use trilith_store::storage::{Durability, Object, Reader, Writer};
@@ -26,7 +26,7 @@ pub struct Truncation {
 /// # Errors
 /// `Corrupt` if the RDB preamble is corrupt; storage errors.
 pub async fn valid_len<R: Reader>(reader: R, object: Object) -> Result<u64> {
-    let start = commands_start(&reader, &object).await?;
+    let start = first_command_offset(&reader, &object).await?;
     let mut scanner = Scanner::new(aof::Reader::new(reader, object).start_at(start));
     loop {
         match scanner.step().await {

@@ -123,7 +123,7 @@ impl Report {
 #[rustfmt::skip]
 const SKIPPED_NAMES: [(&str, &str); 8] = [
     ("data of module", "data from module"),
-    (super::inventory::ELEMENT_DEADLINES, "TTLs on set members"),
+    (super::inventory::ELEMENT_DEADLINES_LABEL, "TTLs on set members"),
     ("library of functions", "function library"),
     ("libraries of functions", "function libraries"),
     ("what modules keep with a key", "module key metadata"),

@@ -29,7 +29,7 @@ pub trait Sink: MaybeSend {
 
     /// Whether the sink, like Redis, can mark a stream entry as pending only while the entry exists. If so, deleted entries
     /// that are still pending are loaded as temporary placeholders.
-    fn needs_stand_ins(&self) -> bool {
+    fn needs_pending_entry_placeholders(&self) -> bool {
         false
     }
 

@@ -56,7 +56,7 @@ mod tests {
     use trilith_redis::slot::RANGE_COUNT;
 
     /// Coverage of an archive with every range at `index`, except for `overrides`.
-    fn archive(
+    fn archive_coverage(
         index: u64,
         overrides: &[(u32, u64)],
         incomplete: &[u32],
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn the_most_advanced_archive_is_selected() {
         let archives = [
-            archive(5, &[(7, 9)], &[], true),
-            archive(5, &[(7, 8), (8, 6)], &[], true),
+            archive_coverage(5, &[(7, 9)], &[], true),
+            archive_coverage(5, &[(7, 8), (8, 6)], &[], true),
         ];
         let sources = RangeSources::select(&archives, Mode::Cluster);
         assert_eq!(sources.by_archive[1], SortedSet::from([8]));
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn an_archive_is_not_selected_for_a_range_that_moved_away() {
         let archives = [
-            archive(5, &[(7, 9)], &[7], true),
-            archive(0, &[(7, 8)], &[], true),
+            archive_coverage(5, &[(7, 9)], &[7], true),
+            archive_coverage(0, &[(7, 8)], &[], true),
         ];
         let sources = RangeSources::select(&archives, Mode::Cluster);
         assert_eq!(sources.by_archive[1], SortedSet::from([7]));
@@ -101,12 +101,12 @@ mod tests {
     #[test]
     fn a_range_complete_only_in_a_stale_archive_is_missing() {
         let archives = [
-            archive(5, &[(7, 900)], &[7], true),
-            archive(0, &[(7, 8)], &[], false),
+            archive_coverage(5, &[(7, 900)], &[7], true),
+            archive_coverage(0, &[(7, 8)], &[], false),
         ];
         let missing = |archives| RangeSources::select(archives, Mode::Cluster).missing;
         assert_eq!(missing(&archives[..]), SortedSet::from([7]));
-        let without_range = [archive(5, &[(9, 0)], &[], true)];
+        let without_range = [archive_coverage(5, &[(9, 0)], &[], true)];
         assert_eq!(missing(&without_range), SortedSet::from([9]));
         assert_eq!(missing(&[]).len(), usize::from(RANGE_COUNT));
     }

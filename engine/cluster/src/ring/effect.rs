@@ -222,7 +222,7 @@ pub enum Input {
         /// Whether this is the snapshot's last part.
         last: bool,
     },
-    /// The result of [`Effect::StorePart`].
+    /// The result of [`Effect::StoreSnapshotPart`].
     PartStored {
         /// The snapshot's id.
         id: u64,
@@ -251,7 +251,7 @@ pub struct LogRequest {
     pub max_bytes: usize,
     /// Whether the entries follow a snapshot, and so must be read whatever the cost of the WAL scan. If not, the store may
     /// decline because a snapshot is cheaper.
-    pub is_required: bool,
+    pub ignores_scan_limit: bool,
 }
 
 /// A record to append to the WAL.
@@ -324,7 +324,7 @@ pub enum Effect {
     },
     /// Stores a part of a leader's snapshot if it is the next in sequence. Part 0 of another snapshot discards the stored
     /// parts. Completes with `PartStored`.
-    StorePart {
+    StoreSnapshotPart {
         /// The snapshot's id.
         id: u64,
         /// The part's sequence number.
@@ -335,7 +335,7 @@ pub enum Effect {
         last: bool,
     },
     /// Removes the stored snapshot parts.
-    DiscardParts,
+    DiscardSnapshotParts,
     /// Replaces the range's state with the stored parts, in one atomic commit with `head` and `state`, which leaves the
     /// range's log empty. Completes with `SnapshotInstalled`.
     SnapshotInstall {

@@ -42,7 +42,7 @@ pub enum Condition {
 
 impl Condition {
     /// Whether the node may be given leadership. This depends only on its own disk, clock and process.
-    pub fn is_fit(self) -> bool {
+    pub fn is_leader_eligible(self) -> bool {
         !matches!(
             self,
             Self::Stopping | Self::Failed | Self::ReadOnly | Self::Stalled | Self::ClockSkewed
@@ -85,7 +85,7 @@ pub struct HealthReport {
     /// that is unknown.
     pub reaches: Vec<(NodeId, u64)>,
     /// The voters that are unreachable or no longer members, in the ranges that the sender leads.
-    pub absent_voters: Vec<NodeId>,
+    pub unavailable_voters: Vec<NodeId>,
 }
 
 impl HealthReport {
@@ -93,7 +93,7 @@ impl HealthReport {
     pub fn differs_from(&self, last: &Self) -> bool {
         self.condition != last.condition
             || self.reaches != last.reaches
-            || self.absent_voters != last.absent_voters
+            || self.unavailable_voters != last.unavailable_voters
     }
 
     /// Whether the sender receives messages from `node`.

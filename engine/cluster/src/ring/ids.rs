@@ -58,12 +58,12 @@ impl LogId {
     }
 
     /// Packs the id into one order-preserving integer, for code that treats it as opaque.
-    pub fn to_number(self) -> u128 {
+    pub fn to_u128(self) -> u128 {
         u128::from(self.term) << 64 | u128::from(self.index)
     }
 
-    /// Reverses [`to_number`](Self::to_number).
-    pub fn from_number(number: u128) -> Self {
+    /// Reverses [`to_u128`](Self::to_u128).
+    pub fn from_u128(number: u128) -> Self {
         Self {
             term: (number >> 64) as Term,
             index: number as Index,

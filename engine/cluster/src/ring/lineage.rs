@@ -4,7 +4,7 @@
 //! suffice, because a copy would have the same value. Every other member (a *witness*) keeps a [`LastSeenRun`] for the
 //! node, and checks every new process against it before accepting any of its packets.
 //!
-//! Hosts persist both next to the store, and exchange [`Claim`]s and [`Verdict`]s when they connect. All of these types are
+//! Hosts persist both next to the store, and exchange [`LineageClaim`]s and [`AdmissionVerdict`]s when they connect. All of these types are
 //! file or cluster bus formats.
 
 use serde::{Deserialize, Serialize};
@@ -58,16 +58,16 @@ pub struct LastSeenRun {
 
 /// The history of starts that a node presents to a peer when they connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct LineageClaim {
     /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
-    /// Whether this process has durably marked its replicas as missing entries, in response to [`Verdict::RolledBack`].
+    /// Whether this process has durably marked its replicas as missing entries, in response to [`AdmissionVerdict::RolledBack`].
     pub has_marked_replicas_lossy: bool,
 }
 
-/// A peer's response to a [`Claim`]. Only `Admitted` lets the connection continue.
+/// A peer's response to a [`LineageClaim`]. Only `Admitted` lets the connection continue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum AdmissionVerdict {
     /// The process may take part in the cluster.
     Admitted,
     /// The peer cannot decide yet, for example because the previous process may still be running.
@@ -96,7 +96,7 @@ impl Lineage {
     }
 
     /// Creates the lineage of a process whose host does not persist one. Its run number is 0, and peers do not record it.
-    pub fn unrecorded(token: u64) -> Self {
+    pub fn ephemeral(token: u64) -> Self {
         Self(vec![Run {
             id: RunId { number: 0, token },
             wal_end: 0,
@@ -110,7 +110,7 @@ impl Lineage {
     }
 
     /// Whether the directory contains all writes that a peer has seen from the node, judging by its recorded starts.
-    pub fn continues(&self, last_seen: &LastSeenRun) -> bool {
+    pub fn descends_from(&self, last_seen: &LastSeenRun) -> bool {
         let Some(index) = self.0.iter().position(|run| run.id == last_seen.run) else {
             return (self.0.first()).is_some_and(|oldest| last_seen.run.number < oldest.id.number);
         };
@@ -139,21 +139,21 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_continues_the_lineage_and_a_second_start_of_its_copy_does_not() {
+    fn restart_is_accepted_but_a_diverged_directory_copy_is_detected() {
         let stopped = with_start(Lineage::default(), 1, 0);
         let original = with_start(stopped.clone(), 2, 50);
         let copy = with_start(stopped.clone(), 3, 50);
-        assert!(original.continues(&last_seen(&stopped, 50, 50)));
-        assert!(original.continues(&last_seen(&original, 90, 90)));
-        assert!(!copy.continues(&last_seen(&original, 50, 50)));
+        assert!(original.descends_from(&last_seen(&stopped, 50, 50)));
+        assert!(original.descends_from(&last_seen(&original, 90, 90)));
+        assert!(!copy.descends_from(&last_seen(&original, 50, 50)));
     }
 
     #[test]
-    fn a_snapshot_of_a_running_node_is_behind_however_much_it_writes_later() {
+    fn rollback_to_a_disk_snapshot_is_detected_despite_later_writes() {
         let running = with_start(Lineage::default(), 1, 0);
         let restored = with_start(with_start(running.clone(), 2, 40), 3, 9_000);
-        assert!(restored.continues(&last_seen(&running, 40, 30)));
-        assert!(!restored.continues(&last_seen(&running, 41, 30)));
+        assert!(restored.descends_from(&last_seen(&running, 40, 30)));
+        assert!(!restored.descends_from(&last_seen(&running, 41, 30)));
     }
 
     #[test]
@@ -161,17 +161,17 @@ mod tests {
         let running = with_start(Lineage::default(), 1, 0);
         let mut rebooted = running.clone();
         rebooted.push(2, 30, true);
-        assert!(rebooted.continues(&last_seen(&running, 40, 30)));
-        assert!(!rebooted.continues(&last_seen(&running, 40, 31)));
+        assert!(rebooted.descends_from(&last_seen(&running, 40, 30)));
+        assert!(!rebooted.descends_from(&last_seen(&running, 40, 31)));
     }
 
     #[test]
-    fn a_witness_that_has_missed_many_starts_admits_the_node() {
+    fn node_is_admitted_if_its_last_seen_run_predates_the_retained_lineage() {
         let first = with_start(Lineage::default(), 1, 0);
         let restart = |lineage, token| with_start(lineage, token, 9);
         let restarted = (2..100).fold(first.clone(), restart);
         assert_eq!(restarted.0.len(), MAX_RUNS);
-        assert!(restarted.continues(&last_seen(&first, 9, 9)));
-        assert!(!first.continues(&last_seen(&restarted, 9, 9)));
+        assert!(restarted.descends_from(&last_seen(&first, 9, 9)));
+        assert!(!first.descends_from(&last_seen(&restarted, 9, 9)));
     }
 }

@@ -221,7 +221,7 @@ impl Configuration {
 
     /// Returns the index up to which any future leader has every entry. If acknowledged writes survive a failover, this is
     /// the commit index; otherwise more replicas must store the entries.
-    pub fn safe_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
+    pub fn failover_safe_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
         let side_value = |side: &Voters| {
             let required = side
                 .quorum
@@ -264,7 +264,7 @@ impl Configuration {
     }
 
     /// Whether enough members follow this leader to rule out a newer one. `min_replicas` can raise the quorum.
-    pub fn confirms_leader(
+    pub fn has_leadership_confirmation_quorum(
         &self,
         min_replicas: u8,
         is_following: impl Fn(Member) -> bool + Copy,
@@ -284,8 +284,9 @@ impl Configuration {
     }
 
     /// Whether acknowledged writes survive the loss of their leader, on every side.
-    pub fn writes_survive(&self) -> bool {
-        self.sides().all(|side| side.quorum.writes_survive())
+    pub fn writes_survive_failover(&self) -> bool {
+        self.sides()
+            .all(|side| side.quorum.writes_survive_failover())
     }
 
     /// Whether reads are strong by default.
@@ -325,8 +326,8 @@ mod tests {
         assert!(!joint().has_election_quorum(is_among(&[1, 2, 3])));
         assert!(!joint().has_election_quorum(is_among(&[1, 4, 5])));
         assert!(joint().has_election_quorum(is_among(&[1, 2, 4])));
-        assert!(joint().confirms_leader(0, is_among(&[2, 3, 4, 5])));
-        assert!(!joint().confirms_leader(3, is_among(&[2, 3, 4, 5])));
+        assert!(joint().has_leadership_confirmation_quorum(0, is_among(&[2, 3, 4, 5])));
+        assert!(!joint().has_leadership_confirmation_quorum(3, is_among(&[2, 3, 4, 5])));
     }
 
     #[test]
@@ -343,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_counts_once() {
+    fn voter_on_both_sides_of_a_joint_configuration_counts_once() {
         assert_eq!(joint().members().len(), 5);
         assert!(!joint().has_one_member() && !Configuration::unknown().has_one_member());
         let single = Configuration::initial(&nodes(&[1]), Quorum::SINGLE);

@@ -104,7 +104,7 @@ impl Quorum {
     }
 
     /// Whether acknowledged writes survive a failover: W + E > N.
-    pub fn writes_survive(self) -> bool {
+    pub fn writes_survive_failover(self) -> bool {
         self.w + self.election_quorum() > self.n
     }
 
@@ -116,7 +116,11 @@ impl Quorum {
             writes: self.n - self.w.max(self.commit_quorum()).max(confirm),
             reads: self.n - if self.reads_are_strong() { confirm } else { 1 },
             elections: self.n - self.election_quorum(),
-            disks: if self.writes_survive() { self.w - 1 } else { 0 },
+            disks: if self.writes_survive_failover() {
+                self.w - 1
+            } else {
+                0
+            },
         }
     }
 }
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmed_leader_has_no_successor() {
+    fn confirm_and_election_quorums_intersect() {
         assert!(
             all().all(|quorum| quorum.confirm_quorum() + quorum.election_quorum()
                 > quorum.replica_count())
@@ -187,7 +191,7 @@ mod tests {
         for quorum in strong {
             let overlap = quorum.election_quorum() + quorum.write_quorum();
             assert!(overlap > quorum.replica_count(), "{quorum}");
-            assert!(quorum.writes_survive(), "{quorum}");
+            assert!(quorum.writes_survive_failover(), "{quorum}");
         }
     }
 

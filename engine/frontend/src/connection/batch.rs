@@ -47,18 +47,19 @@ impl<H: Host> Connection<H> {
     }
 
     /// Returns an error reply if the client has disconnected during an outage. For writes that do not go through the batch.
-    pub(super) async fn reject_abandoned(&mut self) -> Option<Reply> {
+    pub(super) async fn reject_if_disconnected(&mut self) -> Option<Reply> {
         if self.may_hide_disconnect() {
             // The check below treats a broken connection as a disconnect.
             let _ = Box::pin(self.socket.drain(&self.host)).await;
         }
-        (self.host).reject_abandoned(&mut self.batch, &self.socket.stream.client())
+        (self.host).reject_if_disconnected(&mut self.batch, &self.socket.stream.client())
     }
 
     /// Whether the driver will check for a disconnect before the next write, while unread input could hide the EOF.
     #[inline]
     fn may_hide_disconnect(&self) -> bool {
-        self.socket.may_be_backed_up(self.query_bytes) && self.host.will_check_client(&self.batch)
+        self.socket.may_be_backed_up(self.query_bytes)
+            && self.host.needs_disconnect_check(&self.batch)
     }
 
     /// Runs commands from the front of the batch, until their replies reach the memory limit.

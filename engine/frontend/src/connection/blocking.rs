@@ -71,7 +71,7 @@ impl<H: Host> Connection<H> {
             return Ok(());
         }
         if command.is_write()
-            && let Some(reply) = self.reject_abandoned().await
+            && let Some(reply) = self.reject_if_disconnected().await
         {
             self.reject(reply);
             return Ok(());

@@ -125,7 +125,7 @@ impl<H: Host> Connection<H> {
         args: &[Bytes],
     ) -> Option<Reply> {
         if changes_map(&action, session, args)
-            && let Some(reply) = self.reject_abandoned().await
+            && let Some(reply) = self.reject_if_disconnected().await
         {
             return Some(reply);
         }

@@ -139,7 +139,7 @@ pub struct ScriptContext<'a, 'b> {
     scanner: Option<Scanner<'a>>,
     /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
     is_speculative: bool,
-    has_used_all_keys: bool,
+    has_scanned_keyspace: bool,
     /// Returns whether writes to a key must wait for a [build](super::BuildPlan).
     is_write_blocked: Option<IsWriteBlocked<'a>>,
 }
@@ -158,20 +158,20 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
             slot: None,
             scanner,
             is_speculative: false,
-            has_used_all_keys: false,
+            has_scanned_keyspace: false,
             is_write_blocked: None,
         }
     }
 
     /// Makes flushes and key counts interrupt the run as [slow](Interrupt::Slow), because no read set covers them. Scans
-    /// are not covered either: the host must discard a speculative run that [has scanned](Self::has_used_all_keys).
+    /// are not covered either: the host must discard a speculative run that [has scanned](Self::has_scanned_keyspace).
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.is_speculative = is_speculative;
     }
 
     /// Whether a command has scanned, counted or removed all keys.
-    pub fn has_used_all_keys(&self) -> bool {
-        self.has_used_all_keys
+    pub fn has_scanned_keyspace(&self) -> bool {
+        self.has_scanned_keyspace
     }
 
     /// Makes a write interrupt the script as [slow](Interrupt::Slow) if an incremental build blocks writes to its key.
@@ -234,7 +234,7 @@ impl<'a, 'b> ScriptContext<'a, 'b> {
             // Only for a script on its own thread: scans wait for the disk, and a flush cannot be rolled back alone.
             let scan = (self.scanner).filter(|_| !self.is_speculative || command.scans());
             let scan = scan.ok_or(Interrupt::Slow)?;
-            self.has_used_all_keys = true;
+            self.has_scanned_keyspace = true;
             if command.scans() {
                 let reply = scan(command).ok_or(Interrupt::Slow)?;
                 let reply = self.state.finish_scan(command, reply);

@@ -4,7 +4,7 @@
 use crate::machine::Machine;
 use crate::output::Node;
 use crate::simulation::Simulation;
-use trilith_cluster::ring::lineage::Verdict;
+use trilith_cluster::ring::lineage::AdmissionVerdict;
 use trilith_store::sorted::SortedMap;
 
 /// The interval between connection attempts.
@@ -20,7 +20,7 @@ pub(crate) struct Connections {
 }
 
 /// Has two nodes, each given with its address, verify each other's data directory. Returns each node's verdict on the other.
-pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
+pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [AdmissionVerdict; 2] {
     let nodes = endpoints.each_ref().map(|&(node, _)| node);
     let claims = nodes.map(Node::claim);
     let verdicts = [0, 1].map(|side| {
@@ -28,7 +28,7 @@ pub(super) fn handshake(endpoints: [(&Node, String); 2]) -> [Verdict; 2] {
         nodes[side].verify_peer(peer.id(), address, &claims[1 - side])
     });
     for side in [0, 1] {
-        if verdicts[side] == Verdict::Admitted {
+        if verdicts[side] == AdmissionVerdict::Admitted {
             let witness = nodes[1 - side].id();
             nodes[side].apply_verdict(witness, verdicts[1 - side].clone());
         }
@@ -76,7 +76,8 @@ impl Simulation {
         let (cluster, mut is_connected) = (&self.cluster, false);
         let endpoints = endpoint_of(&cluster.machines[a]).zip(endpoint_of(&cluster.machines[b]));
         if let Some(endpoints) = endpoints.filter(|_| cluster.network.is_reachable(a, b)) {
-            is_connected = handshake(endpoints.into()) == [Verdict::Admitted, Verdict::Admitted];
+            is_connected = handshake(endpoints.into())
+                == [AdmissionVerdict::Admitted, AdmissionVerdict::Admitted];
         }
         for (index, peer) in [(a, b), (b, a)] {
             self.cluster.set_connected(index, peer, is_connected);
@@ -119,7 +120,8 @@ impl Simulation {
             let Some(verdict) = node.fatal_verdict() else {
                 continue;
             };
-            if *verdict != Verdict::Replaced || !self.health.replacements.was_ever_enabled {
+            if *verdict != AdmissionVerdict::Replaced || !self.health.replacements.was_ever_enabled
+            {
                 let violation = format!("machine {number}: a member was expelled as {verdict:?}");
                 self.cluster.invariants.add_violation(violation);
             }

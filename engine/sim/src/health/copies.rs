@@ -17,7 +17,7 @@ use crate::replicas::ReplicaStatus;
 use crate::simulation::Simulation;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::{DriverOptions, NoPeers};
-use trilith_cluster::ring::lineage::{LastSeenRun, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, LastSeenRun};
 use trilith_cluster::ring::trace::Event;
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedSet;
@@ -307,7 +307,10 @@ impl Simulation {
         for witness in witnesses.filter_map(endpoint_of) {
             let id = witness.0.id();
             let [_, verdict] = handshake([(clone, CLONE_ADDRESS.into()), witness]);
-            if matches!(verdict, Verdict::Admitted | Verdict::RolledBack) {
+            if matches!(
+                verdict,
+                AdmissionVerdict::Admitted | AdmissionVerdict::RolledBack
+            ) {
                 return Err(format!("got the verdict {verdict:?} from {id}"));
             }
         }

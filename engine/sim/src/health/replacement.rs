@@ -52,7 +52,7 @@ impl Simulation {
     /// Enables `replace-after`, and keeps a machine down for longer than that. The machine restarts with its old directory.
     pub(crate) fn start_long_outage(&mut self, index: usize, fault: Fault) -> Option<Undo> {
         let (node, map) = (self.cluster.machines[index].id?, self.cluster.newest_map()?);
-        if !self.is_fully_redundant() || !map.can_spare(node) {
+        if !self.is_fully_redundant() || !map.has_enough_members_without(node) {
             return None;
         }
         let replacements = &mut self.health.replacements;

@@ -109,7 +109,7 @@ pub(super) fn summary_of(message: &PeerMessage) -> MessageSummary {
         PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => {
             ("knock", Some(*range), 0, 0)
         }
-        PeerMessage::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
+        PeerMessage::StatusQuery(inquiry) => ("knock", Some(inquiry.range), 0, 0),
         PeerMessage::MapGossip
         | PeerMessage::Watches { .. }
         | PeerMessage::HostRequest { .. }
@@ -202,7 +202,7 @@ pub(super) fn view(message: &PeerMessage) -> MessageView {
             ("members", map.members.len().to_string()),
         ],
         PeerMessage::Probe(_, member) => vec![("member", member.node.to_string())],
-        PeerMessage::Inquiry(inquiry) => vec![("requests", inquiry.requests.len().to_string())],
+        PeerMessage::StatusQuery(inquiry) => vec![("requests", inquiry.requests.len().to_string())],
         PeerMessage::Status { status, .. } => vec![("status", format!("{status:?}"))],
         PeerMessage::Watches { .. } | PeerMessage::HostRequest { .. } => Vec::new(),
         PeerMessage::LedRanges(led) => vec![("ranges", led.len().to_string())],

@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::Controller;
 use crate::network::LinkFault;
 use crate::simulation::driver_options;
-use trilith_cluster::ring::lineage::{Claim, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, LineageClaim};
 use trilith_cluster::ring::mux::PeerMessage;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
@@ -181,7 +181,7 @@ fn a_directory_copied_when_its_node_was_the_sole_voter_is_expelled() {
     simulation.run_for(100);
     assert_eq!(
         restored.unwrap().fatal_verdict(),
-        Some(&Verdict::RolledBack)
+        Some(&AdmissionVerdict::RolledBack)
     );
     assert!(!simulation.are_connected(0, 1) && !simulation.are_connected(0, 2));
 }
@@ -235,10 +235,10 @@ fn a_peer_without_a_map_does_not_mistake_a_clone_for_a_rollback() {
     let witness = simulation.cluster.machines[4].node.as_ref().unwrap();
     assert!(witness.last_seen_runs().contains_key(&member));
     assert!(witness.view().map.is_none());
-    let mut claim = Claim::default();
+    let mut claim = LineageClaim::default();
     claim.lineage.push(7, 0, false);
     let verdict = witness.verify_peer(member, "elsewhere:6379", &claim);
-    assert_eq!(verdict, Verdict::Undecided);
+    assert_eq!(verdict, AdmissionVerdict::Undecided);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use trilith_cluster::ring::NodeId;
-use trilith_cluster::ring::lineage::{Claim, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, LineageClaim};
 
 use super::frame::{FrameDecoder, FrameEncoder, FrameKind, HEADER_BYTES};
 use super::handshake::Session;
@@ -24,11 +24,11 @@ const MAX_PAYLOAD_BYTES: usize = 4096;
 /// Decides which peers to admit. The methods delegate to the driver.
 pub trait PeerVerifier: fmt::Debug + Send + Sync {
     /// Returns the history of starts on this node's data directory, which it presents to peers.
-    fn claim(&self) -> Claim;
+    fn claim(&self) -> LineageClaim;
     /// Verifies the claim of a peer that announces `address`.
-    fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict;
+    fn verify_peer(&self, node: NodeId, address: &str, claim: &LineageClaim) -> AdmissionVerdict;
     /// Acts on an admitted peer's verdict about this node.
-    fn on_verdict(&self, witness: NodeId, verdict: Verdict);
+    fn on_verdict(&self, witness: NodeId, verdict: AdmissionVerdict);
 }
 
 /// Exchanges claims and verdicts after the handshake. Fails if either side rejects the other, or has not decided yet.
@@ -48,23 +48,23 @@ pub(super) async fn exchange(
     let remote_verdict = channel.exchange(&local_verdict).await?;
     let node = format_args!("{:016x} at {}", session.node, session.address);
     let detail = match (local_verdict, remote_verdict) {
-        (Verdict::Admitted, Verdict::Admitted) => return Ok(()),
-        (Verdict::Admitted, verdict) => {
+        (AdmissionVerdict::Admitted, AdmissionVerdict::Admitted) => return Ok(()),
+        (AdmissionVerdict::Admitted, verdict) => {
             // The driver logs the action that it takes.
             gatekeeper.on_verdict(session.node, verdict);
             return Err(LinkError::AdmissionPending);
         }
-        (Verdict::Undecided, _) => return Err(LinkError::AdmissionPending),
-        (Verdict::RolledBack, _) => {
+        (AdmissionVerdict::Undecided, _) => return Err(LinkError::AdmissionPending),
+        (AdmissionVerdict::RolledBack, _) => {
             format!("node {node} was rolled back, and has to flag its replicas")
         }
-        (Verdict::Copy(address), _) => {
+        (AdmissionVerdict::Copy(address), _) => {
             format!("node {node} is an older copy of the member at {address}")
         }
-        (Verdict::Duplicate(address), _) => {
+        (AdmissionVerdict::Duplicate(address), _) => {
             format!("node {node} is a copy of the member that runs at {address}")
         }
-        (Verdict::Replaced, _) => format!("node {node} was replaced"),
+        (AdmissionVerdict::Replaced, _) => format!("node {node} was replaced"),
     };
     Err(LinkError::Rejected(Rejection::Directory, detail))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use trilith_cluster::ring::lineage::{Claim, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, LineageClaim};
 use trilith_cluster::ring::mux::Packet;
 
 use super::frame::{FrameDecoder, FrameEncoder, FrameKind, Integrity};
@@ -47,10 +47,10 @@ pub fn decode_stream(pieces: &[&[u8]]) -> DecodedStream {
                 decoded.frames.push(entry);
                 match frame.kind {
                     FrameKind::Admission => {
-                        if let Ok(claim) = postcard::from_bytes::<Claim>(&frame.payload) {
+                        if let Ok(claim) = postcard::from_bytes::<LineageClaim>(&frame.payload) {
                             claim.lineage.clone().push(0, 0, false);
                         }
-                        let _verdict = postcard::from_bytes::<Verdict>(&frame.payload);
+                        let _verdict = postcard::from_bytes::<AdmissionVerdict>(&frame.payload);
                     }
                     FrameKind::Packet | FrameKind::PacketPart | FrameKind::Heartbeat => {
                         return assembler.push(frame).map(Some);

@@ -69,7 +69,7 @@ impl ClusterStats {
             ("quorum_commit", quorum.commit_quorum().into()),
             ("quorum_confirm", quorum.confirm_quorum().into()),
             ("reads_are_strong", quorum.reads_are_strong().into()),
-            ("writes_survive", quorum.writes_survive().into()),
+            ("writes_survive", quorum.writes_survive_failover().into()),
             ("ranges_held", self.hosted_ranges),
             ("ranges_mastered", self.ranges_led),
             ("ranges_learning", self.learner_ranges),

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use trilith::Durability;
 use trilith_cluster::ring::NodeId;
 use trilith_cluster::ring::driver::OpenedStore;
-use trilith_cluster::ring::lineage::{Claim, LastSeenRun, Lineage, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, LastSeenRun, Lineage, LineageClaim};
 use trilith_store::sorted::SortedMap;
 
 use crate::embedded::files::{DataDir, failure};
@@ -128,23 +128,23 @@ pub struct DriverPeerVerifier {
 }
 
 impl PeerVerifier for DriverPeerVerifier {
-    fn claim(&self) -> Claim {
-        let initial_claim = || Claim {
+    fn claim(&self) -> LineageClaim {
+        let initial_claim = || LineageClaim {
             lineage: self.lineage.clone(),
             has_marked_replicas_lossy: false,
         };
         self.driver.get().map_or_else(initial_claim, Node::claim)
     }
 
-    fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+    fn verify_peer(&self, node: NodeId, address: &str, claim: &LineageClaim) -> AdmissionVerdict {
         match self.driver.get() {
             Some(driver) => driver.verify_peer(node, address, claim),
-            None if self.is_member => Verdict::Undecided,
-            None => Verdict::Admitted,
+            None if self.is_member => AdmissionVerdict::Undecided,
+            None => AdmissionVerdict::Admitted,
         }
     }
 
-    fn on_verdict(&self, witness: NodeId, verdict: Verdict) {
+    fn on_verdict(&self, witness: NodeId, verdict: AdmissionVerdict) {
         if let Some(driver) = self.driver.get() {
             driver.apply_verdict(witness, verdict);
         }
@@ -158,22 +158,22 @@ impl fmt::Debug for DriverPeerVerifier {
 }
 
 /// Returns the error that explains why the other members expelled a node.
-pub fn expulsion_error(verdict: &Verdict, node: NodeId, dir: &DataDir) -> Failure {
+pub fn expulsion_error(verdict: &AdmissionVerdict, node: NodeId, dir: &DataDir) -> Failure {
     let data = dir.path().display();
     let empty_dir_advice = "start this node with an empty data directory";
     let clone_advice = "to clone a cluster, use `trilith backup` and `trilith restore`";
     let (problem, remedy) = match verdict {
-        Verdict::Duplicate(address) => (
+        AdmissionVerdict::Duplicate(address) => (
             format!("is a copy of node {node:016x}, which is running at {address}"),
             format!("{empty_dir_advice}; {clone_advice}"),
         ),
-        Verdict::Copy(address) => (
+        AdmissionVerdict::Copy(address) => (
             format!("is an older copy of node {node:016x}, whose address is {address}"),
             format!(
                 "{empty_dir_advice} or, if that node's own directory is lost, with this one at {address}; {clone_advice}"
             ),
         ),
-        Verdict::RolledBack => (
+        AdmissionVerdict::RolledBack => (
             format!(
                 "is an older copy of node {node:016x}, from a time when that was the only voter of a range, and would \
                  overwrite newer data"

@@ -203,8 +203,9 @@ impl ReplyBuilder<'_> {
     /// Whether a node is a reachable member that can store a vote.
     fn can_vote(&self, node: NodeId) -> bool {
         let is_member = (self.view.map.iter()).any(|map| map.members.contains_key(&node));
-        let can_store_vote =
-            |condition: &Condition| condition.is_fit() || *condition == Condition::ClockSkewed;
+        let can_store_vote = |condition: &Condition| {
+            condition.is_leader_eligible() || *condition == Condition::ClockSkewed
+        };
         is_member
             && !self.topology.is_unreachable(node)
             && self.view.conditions.get(&node).is_none_or(can_store_vote)

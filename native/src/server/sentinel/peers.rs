@@ -60,7 +60,7 @@ impl Request {
                 failover::hand_over(member);
                 Reply::OK
             }
-            Self::Candidate if !member.check_health().condition.is_fit() => Reply::Null,
+            Self::Candidate if !member.check_health().condition.is_leader_eligible() => Reply::Null,
             Self::Candidate => failover::encode_nodes(&[member.id()]),
             Self::SkewedFollowers => failover::encode_nodes(&failover::skewed_followers(member)),
         }

@@ -6,7 +6,7 @@ use trilith_cluster::ring::Quorum;
 use crate::tools::output::count;
 
 pub fn consistency(quorum: Quorum) -> &'static str {
-    match (quorum.reads_are_strong(), quorum.writes_survive()) {
+    match (quorum.reads_are_strong(), quorum.writes_survive_failover()) {
         (true, _) => "linearizable: reads see every acknowledged write",
         (false, true) => "reads may be stale; acknowledged writes survive a failover",
         (false, false) => "reads may be stale",
@@ -31,7 +31,9 @@ pub fn fault_tolerance(quorum: Quorum) -> String {
         down => format!("failover tolerates {} down", count(down.into(), "node")),
     };
     let durability = match tolerated.disks {
-        0 if quorum.writes_survive() => "losing 1 disk can lose acknowledged writes".to_owned(),
+        0 if quorum.writes_survive_failover() => {
+            "losing 1 disk can lose acknowledged writes".to_owned()
+        }
         0 => "a failover can lose acknowledged writes even if no disk is lost".to_owned(),
         disks => format!(
             "acknowledged writes survive the loss of {}",

@@ -119,8 +119,8 @@ impl Sink for Destination {
         matches!(self, Self::Directory { .. })
     }
 
-    fn needs_stand_ins(&self) -> bool {
-        matches!(self, Self::Server(server) if server.needs_stand_ins())
+    fn needs_pending_entry_placeholders(&self) -> bool {
+        matches!(self, Self::Server(server) if server.needs_pending_entry_placeholders())
     }
 
     fn mode(&self) -> Mode {

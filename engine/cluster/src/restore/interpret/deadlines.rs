@@ -14,7 +14,7 @@ use trilith_store::Result;
 /// Deadlines further ahead than this are assumed not to pass during a load.
 pub(super) const DEFERRAL_WINDOW_MS: u64 = 3600 * 1000;
 /// The last second of the year 9999.
-const PLACEHOLDER_MS: u64 = 253_402_300_799_000;
+const PLACEHOLDER_DEADLINE_MS: u64 = 253_402_300_799_000;
 
 /// Selects the keys whose deadlines are deferred because later commands may depend on their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,7 +55,7 @@ impl<K: Sink> Interpreter<'_, K> {
             // Copy the name, which may be a slice of a large buffer.
             let name = Bytes::copy_from_slice(&key.name);
             self.key_deadlines.insert(Key { name, ..*key }, deadline_ms);
-            return Some(PLACEHOLDER_MS);
+            return Some(PLACEHOLDER_DEADLINE_MS);
         }
         self.key_deadlines.remove(key);
         let has_expired = (1..=self.now_ms).contains(&deadline_ms);

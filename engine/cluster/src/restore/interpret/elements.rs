@@ -23,13 +23,13 @@ use trilith_store::{ErrorKind, Result};
 /// Field deadlines kept in memory per hash. Further deadlines are shifted into the far future until replay ends.
 const MAX_DEFERRED_FIELDS: usize = 1024;
 /// The offset that keeps a field's deadline from passing during replay: about 1,950 years.
-const SHIFT_MS: u64 = MAX_FIELD_DEADLINE_MS - (1 << 43);
+const DEADLINE_SHIFT_MS: u64 = MAX_FIELD_DEADLINE_MS - (1 << 43);
 
 /// The real deadlines of one key's fields or members.
 #[derive(Clone, Default)]
 pub(super) struct DeferredElements {
     is_set: bool,
-    has_shifted: bool,
+    has_shifted_deadlines: bool,
     deadlines: BTreeMap<Bytes, u64>,
 }
 
@@ -55,18 +55,18 @@ impl<K: Sink> Interpreter<'_, K> {
 
     fn field_deadline_for_sink(&mut self, key: &Key, fields: &[Bytes], deadline_ms: u64) -> u64 {
         // A real deadline that could be mistaken for a shifted one is also kept in memory.
-        let looks_shifted = self.unshifted(deadline_ms).is_some();
+        let looks_shifted = self.unshifted_deadline(deadline_ms).is_some();
         if deadline_ms > self.now_ms + DEFERRAL_WINDOW_MS && !looks_shifted {
             self.drop_deferred(key, fields);
             return deadline_ms;
         }
         if let Some(deferred) = self.element_deadlines.get_mut(key)
-            && (deferred.has_shifted || deferred.deadlines.len() >= MAX_DEFERRED_FIELDS)
+            && (deferred.has_shifted_deadlines || deferred.deadlines.len() >= MAX_DEFERRED_FIELDS)
             && !looks_shifted
         {
-            deferred.has_shifted = true;
+            deferred.has_shifted_deadlines = true;
             self.drop_deferred(key, fields);
-            return deadline_ms + SHIFT_MS;
+            return deadline_ms + DEADLINE_SHIFT_MS;
         }
         for field in fields {
             self.defer_element(key, field, deadline_ms);
@@ -74,9 +74,9 @@ impl<K: Sink> Interpreter<'_, K> {
         MAX_FIELD_DEADLINE_MS
     }
 
-    /// Returns the real deadline if `sink_deadline_ms` was shifted by `SHIFT_MS`.
-    fn unshifted(&self, sink_deadline_ms: u64) -> Option<u64> {
-        let deadline_ms = sink_deadline_ms.checked_sub(SHIFT_MS)?;
+    /// Returns the real deadline if `sink_deadline_ms` was shifted by `DEADLINE_SHIFT_MS`.
+    fn unshifted_deadline(&self, sink_deadline_ms: u64) -> Option<u64> {
+        let deadline_ms = sink_deadline_ms.checked_sub(DEADLINE_SHIFT_MS)?;
         let is_shifted = (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms);
         (is_shifted && sink_deadline_ms < MAX_FIELD_DEADLINE_MS).then_some(deadline_ms)
     }
@@ -121,7 +121,7 @@ impl<K: Sink> Interpreter<'_, K> {
             let hset = [&["HSET".into(), name.clone()], args.operands].concat();
             self.send_args(&key, hset).await?;
         }
-        let fields = self.allowed_fields(&key, &args, deadline).await?;
+        let fields = self.fields_meeting_condition(&key, &args, deadline).await?;
         let deadline_ms = self.field_deadline_for_sink(&key, &fields, self.absolute_ms(deadline));
         for args in field_deadline_commands(name, deadline_ms, &fields) {
             self.send_args(&key, args).await?;
@@ -130,7 +130,7 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     /// Returns the fields whose real deadlines meet the condition. Valkey logs every field that the client named.
-    async fn allowed_fields(
+    async fn fields_meeting_condition(
         &mut self,
         key: &Key,
         args: &FieldArgs<'_>,
@@ -146,7 +146,7 @@ impl<K: Sink> Interpreter<'_, K> {
             let before_ms = match (sink_deadlines.next().unwrap_or(0), deferred) {
                 (ms @ 1.., Some(deferred)) => {
                     let deferred_ms = deferred.deadlines.get(field).copied();
-                    deferred_ms.or(self.unshifted(ms)).unwrap_or(ms)
+                    deferred_ms.or(self.unshifted_deadline(ms)).unwrap_or(ms)
                 }
                 (ms, _) => ms,
             };
@@ -186,7 +186,7 @@ impl<K: Sink> Interpreter<'_, K> {
                 false => self.field_deadlines(key, &fields).await?,
             };
             for (field, sink_deadline_ms) in fields.into_iter().zip(sink_deadlines) {
-                if let Some(deadline_ms) = self.unshifted(sink_deadline_ms) {
+                if let Some(deadline_ms) = self.unshifted_deadline(sink_deadline_ms) {
                     self.send_args(key, real_deadline_command(key, field, deadline_ms))
                         .await?;
                 }
@@ -202,14 +202,14 @@ impl<K: Sink> Interpreter<'_, K> {
             for name in names {
                 expiring.deadlines.remove(name);
             }
-            if expiring.deadlines.is_empty() && !expiring.has_shifted {
+            if expiring.deadlines.is_empty() && !expiring.has_shifted_deadlines {
                 self.element_deadlines.remove(key);
             }
         }
     }
 
     /// Drops the deferred deadlines of the elements that a write removes.
-    pub(super) fn track_elements(&mut self, command: &Command) {
+    pub(super) fn drop_deadlines_of_removed_elements(&mut self, command: &Command) {
         if self.element_deadlines.is_empty() {
             return;
         }
@@ -247,7 +247,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Replaces the remaining field placeholders and removes expired set members after replay.
     pub(super) async fn apply_deferred_element_deadlines(&mut self) -> Result<()> {
         for (key, expiring) in std::mem::take(&mut self.element_deadlines) {
-            if expiring.has_shifted {
+            if expiring.has_shifted_deadlines {
                 Box::pin(self.unshift_deadlines(&key)).await?;
             }
             for (name, deadline_ms) in expiring.deadlines {

@@ -74,7 +74,7 @@ pub(super) struct Interpreter<'a, K> {
     /// The deferred deadlines of hash fields and set members.
     element_deadlines: BTreeMap<Key, elements::DeferredElements>,
     /// Keys whose values could not be loaded, as database and name hash: full names could take too much memory.
-    unknown: BTreeSet<(u64, u64)>,
+    unknown_keys: BTreeSet<(u64, u64)>,
     /// Number of items skipped in the current file, by description.
     pub(super) skipped: SortedMap<String, u64>,
     pub(super) libraries: Libraries,
@@ -96,7 +96,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             deferral: Deferral::Collections,
             key_deadlines: BTreeMap::new(),
             element_deadlines: BTreeMap::new(),
-            unknown: BTreeSet::new(),
+            unknown_keys: BTreeSet::new(),
             skipped: SortedMap::new(),
             libraries: Libraries::default(),
             expired_count: 0,
@@ -111,8 +111,8 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.skipped = SortedMap::new();
     }
 
-    pub(super) fn needs_stand_ins(&self) -> bool {
-        self.sink.needs_stand_ins()
+    pub(super) fn needs_pending_entry_placeholders(&self) -> bool {
+        self.sink.needs_pending_entry_placeholders()
     }
 
     /// Qualifies `name` with the selected database.
@@ -163,10 +163,10 @@ impl<'a, K: Sink> Interpreter<'a, K> {
 
     /// Applies a write, omitting keys whose values could not be loaded.
     async fn write(&mut self, command: Command) -> Result<()> {
-        let Some(command) = self.known_part(command).await? else {
+        let Some(command) = self.filter_unknown_keys(command).await? else {
             return Ok(());
         };
-        self.track_elements(&command);
+        self.drop_deadlines_of_removed_elements(&command);
         if self.expire_fields(&command).await? {
             return Ok(());
         }

@@ -12,7 +12,7 @@ pub(super) const MAX_BATCH_COMMANDS: usize = 1024;
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// Prefixes of the errors that can result from skipping an earlier command.
-const FOLLOW_ON_ERRORS: [&str; 2] = ["WRONGTYPE", "ERR no such key"];
+const CASCADING_ERROR_PREFIXES: [&str; 2] = ["WRONGTYPE", "ERR no such key"];
 
 /// Commands buffered for the sink.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Adds a command to the batch. `database` must be within Trilith's limit.
     pub(super) async fn send(&mut self, database: u64, command: Command) -> Result<()> {
         let batch = &mut self.batch;
-        batch.bytes += size_of(&command);
+        batch.bytes += command_bytes(&command);
         batch.commands.push(command.in_database(database as u8));
         batch.offsets.push(self.offset);
         if batch.commands.len() >= MAX_BATCH_COMMANDS || batch.bytes >= MAX_BATCH_BYTES {
@@ -49,7 +49,7 @@ impl<K: Sink> Interpreter<'_, K> {
         if commands.is_empty() {
             return Ok(());
         }
-        let claimed = Vec::from_iter(commands.iter().map(restored_pending_len));
+        let claimed = Vec::from_iter(commands.iter().map(xclaim_id_count));
         let replies = self.sink.run(commands).await?.into_iter();
         for ((reply, offset), claimed) in replies.zip(offsets).zip(claimed) {
             if let Reply::Array(ids) = &reply {
@@ -62,7 +62,9 @@ impl<K: Sink> Interpreter<'_, K> {
             let Reply::Error(reason) = reply else {
                 continue;
             };
-            let is_follow_on = FOLLOW_ON_ERRORS.iter().any(|text| reason.starts_with(text));
+            let is_follow_on = CASCADING_ERROR_PREFIXES
+                .iter()
+                .any(|text| reason.starts_with(text));
             if !self.skip_unsupported || !is_follow_on {
                 self.offset = offset;
                 return Err(self.error(ErrorKind::Failed, reason));
@@ -92,14 +94,14 @@ impl<K: Sink> Interpreter<'_, K> {
 }
 
 /// The number of IDs in an XCLAIM of the form that Trilith writes to restore pending entries; 0 for other commands.
-fn restored_pending_len(command: &Command) -> usize {
+fn xclaim_id_count(command: &Command) -> usize {
     match command.split_database().1 {
         Command::Call(call) if call.name() == "xclaim" => restored_ids(call.arguments()).len(),
         _ => 0,
     }
 }
 
-fn size_of(command: &Command) -> usize {
+fn command_bytes(command: &Command) -> usize {
     match command {
         Command::Set(set) => set.key.len() + set.value.len(),
         Command::Call(call) => call.arguments().iter().map(Bytes::len).sum(),

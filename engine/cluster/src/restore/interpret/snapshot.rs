@@ -28,7 +28,8 @@ impl<K: Sink> Interpreter<'_, K> {
         deadline_ms: u64,
     ) -> Result<()> {
         if self.bulk().is_none() {
-            return Box::pin(self.put(key, Bytes::copy_from_slice(value), deadline_ms)).await;
+            return Box::pin(self.put_string(key, Bytes::copy_from_slice(value), deadline_ms))
+                .await;
         }
         let min_level = Deferral::for_string(value);
         if let Some(deadline_ms) = self.deadline_for_sink(&key, deadline_ms, min_level)

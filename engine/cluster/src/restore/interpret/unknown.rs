@@ -33,24 +33,29 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Whether the sink's value of `key` matches the source server's.
     pub(super) fn is_known(&self, key: &Key) -> bool {
-        key.is_supported() && !self.unknown.contains(&(key.database, hash_key(&key.name)))
+        key.is_supported()
+            && !self
+                .unknown_keys
+                .contains(&(key.database, hash_key(&key.name)))
     }
 
     pub(super) fn mark_known(&mut self, key: &Key) {
-        self.unknown.remove(&(key.database, hash_key(&key.name)));
+        self.unknown_keys
+            .remove(&(key.database, hash_key(&key.name)));
     }
 
     /// Records that a key's value was skipped, if AOF commands follow.
     pub(in crate::restore) fn mark_unknown(&mut self, key: &Key) {
-        if self.unknown.len() >= MAX_UNKNOWN_KEYS {
+        if self.unknown_keys.len() >= MAX_UNKNOWN_KEYS {
             self.count_skipped("skipped key beyond 10,000,000, which later commands may have set");
         } else if self.deferral != Deferral::Nothing {
-            self.unknown.insert((key.database, hash_key(&key.name)));
+            self.unknown_keys
+                .insert((key.database, hash_key(&key.name)));
         }
     }
 
     /// Removes a key whose value is no longer known.
-    pub(super) async fn drop_unknown(&mut self, key: &Key) -> Result<()> {
+    pub(super) async fn invalidate_key(&mut self, key: &Key) -> Result<()> {
         if !self.is_known(key) {
             return Ok(());
         }
@@ -58,10 +63,10 @@ impl<K: Sink> Interpreter<'_, K> {
         self.delete(key).await
     }
 
-    async fn drop_all(&mut self, names: Vec<Bytes>) -> Result<()> {
+    async fn invalidate_keys(&mut self, names: Vec<Bytes>) -> Result<()> {
         for name in names {
             let key = self.key(name);
-            self.drop_unknown(&key).await?;
+            self.invalidate_key(&key).await?;
         }
         Ok(())
     }
@@ -78,17 +83,20 @@ impl<K: Sink> Interpreter<'_, K> {
         if name == "RESTORE" && message == format!("ERR {}", DumpError::MemberTtls) {
             return self.restore_expiring_set(args.to_vec()).await;
         }
-        let keys = keys_of_rejected(&name, args, rejection);
-        self.drop_all(keys).await
+        let keys = keys_of_rejected_command(&name, args, rejection);
+        self.invalidate_keys(keys).await
     }
 
     /// Returns the part of a write, if any, that does not depend on keys whose values could not be loaded.
-    pub(super) async fn known_part(&mut self, command: Command) -> Result<Option<Command>> {
+    pub(super) async fn filter_unknown_keys(
+        &mut self,
+        command: Command,
+    ) -> Result<Option<Command>> {
         let database = self.databases.selected();
         match command {
-            Command::FlushAll => self.unknown.clear(),
+            Command::FlushAll => self.unknown_keys.clear(),
             _ if !self.check_key_limits(&self.key(Bytes::new()))? => return Ok(None),
-            Command::FlushDb => self.unknown.retain(|&(other, _)| other != database),
+            Command::FlushDb => self.unknown_keys.retain(|&(other, _)| other != database),
             _ if command
                 .keys()
                 .all(|name| self.is_known(&self.key(name.clone()))) => {}
@@ -125,7 +133,7 @@ impl<K: Sink> Interpreter<'_, K> {
                 if is_supported {
                     self.count_skipped("command on a key that was skipped");
                 }
-                self.drop_all(written_keys(&command)).await?;
+                self.invalidate_keys(written_keys(&command)).await?;
                 return Ok(None);
             }
         };
@@ -149,7 +157,7 @@ pub fn written_keys(command: &Command) -> Vec<Bytes> {
 }
 
 /// Returns the keys that a rejected command may have written on the source server.
-fn keys_of_rejected(name: &str, args: &[Bytes], rejection: &Reply) -> Vec<Bytes> {
+fn keys_of_rejected_command(name: &str, args: &[Bytes], rejection: &Reply) -> Vec<Bytes> {
     let count = |index: usize| usize::try_from(parse_integer(args.get(index)?)?).ok();
     let (first, step, count) = match (name, find(name.as_bytes())) {
         ("EVAL" | "EVALSHA" | "FCALL", _) => (3, 1, count(2).unwrap_or(0)),

@@ -45,7 +45,7 @@ impl Deferral {
 
 impl<K: Sink> Interpreter<'_, K> {
     /// Sets a key to a string.
-    pub(in crate::restore) async fn put(
+    pub(in crate::restore) async fn put_string(
         &mut self,
         key: Key,
         value: Bytes,
@@ -125,7 +125,8 @@ impl<K: Sink> Interpreter<'_, K> {
         {
             return Ok(());
         }
-        self.put(key, set.value, self.absolute_ms(deadline)).await
+        self.put_string(key, set.value, self.absolute_ms(deadline))
+            .await
     }
 
     /// Applies a SET whose [value](aof::Command::long_value) is still in `file`: writes an empty string, then the parts,
@@ -170,11 +171,11 @@ impl<K: Sink> Interpreter<'_, K> {
             Expiry::Clear | Expiry::Keep => 0,
         };
         let key = self.key(restore.key);
-        self.put_dumped(key, &restore.payload, deadline_ms, Origin::File)
+        self.put_dump_payload(key, &restore.payload, deadline_ms, Origin::File)
             .await
     }
 
-    async fn put_dumped(
+    async fn put_dump_payload(
         &mut self,
         key: Key,
         payload: &Bytes,
@@ -182,17 +183,17 @@ impl<K: Sink> Interpreter<'_, K> {
         origin: Origin,
     ) -> Result<()> {
         match read_dump(payload).map_err(|reason| self.dump_error(reason))? {
-            DumpedValue::String(value) => return self.put(key, value, deadline_ms).await,
+            DumpedValue::String(value) => return self.put_string(key, value, deadline_ms).await,
             DumpedValue::LongString(mut parts) => {
-                self.put_parts(&key, || parts.next_part()).await?
+                self.put_long_string(&key, || parts.next_part()).await?
             }
-            DumpedValue::Collection(pieces) => self.put_pieces(&key, pieces, origin).await?,
+            DumpedValue::Collection(pieces) => self.put_collection(&key, pieces, origin).await?,
         }
         self.set_deadline(&key, deadline_ms).await
     }
 
     /// Replaces a key's value with a long string.
-    async fn put_parts(
+    async fn put_long_string(
         &mut self,
         key: &Key,
         mut next_part: impl FnMut() -> Result<Option<Bytes>, DumpError>,
@@ -206,14 +207,14 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     /// Replaces a key's value with a collection.
-    async fn put_pieces(
+    async fn put_collection(
         &mut self,
         key: &Key,
         mut pieces: DumpedPieces,
         origin: Origin,
     ) -> Result<()> {
         self.delete(key).await?;
-        if self.needs_stand_ins() {
+        if self.needs_pending_entry_placeholders() {
             let added = pieces.add_dummy_entries();
             added.map_err(|reason| self.dump_error(reason))?;
         }
@@ -290,7 +291,7 @@ impl<K: Sink> Interpreter<'_, K> {
         };
         self.element_deadlines.remove(&to);
         if !both_supported || !self.is_known(&from) {
-            self.drop_unknown(&to).await?;
+            self.invalidate_key(&to).await?;
         } else if removes_source
             && from.database == to.database
             && (self.sink.is_single_node()
@@ -326,7 +327,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let deadline_ms = self.deadline(from).await?;
         match (deadline_ms, self.query(from.database, dump).await?) {
             (Some(deadline_ms), Reply::Bulk(payload)) => {
-                self.put_dumped(to, &payload, deadline_ms, Origin::Sink)
+                self.put_dump_payload(to, &payload, deadline_ms, Origin::Sink)
                     .await
             }
             _ => self.delete(&to).await,

@@ -35,7 +35,7 @@ pub(super) fn choose(
     let dump_positions = dump_plan.as_ref().and_then(|plan| plan.positions.clone());
     let includes_dump = |plan: &Plan| match (&dump_positions, &plan.positions) {
         (Some(required), Some(positions)) => {
-            positions.covers(required) || is_later(positions, required)
+            positions.covers(required) || has_advanced(positions, required)
         }
         (required, _) => required.is_none(),
     };
@@ -55,7 +55,7 @@ pub(super) fn choose(
 
 /// Whether any range has advanced since `before`. Other ranges may have left the node meanwhile. Timestamps cannot decide
 /// this, because the archive's time stands still after a backward clock step.
-fn is_later(positions: &Positions, before: &Positions) -> bool {
+fn has_advanced(positions: &Positions, before: &Positions) -> bool {
     let mut ranges = before.iter();
     ranges.any(|(range, index)| index > 0 && positions.get(range) > Some(index))
 }
@@ -174,8 +174,8 @@ fn plan_from_dump(
 
 impl Plan {
     fn advance_time(&mut self, commands: Option<&ValidPrefix>) {
-        let times = commands.and_then(|commands| commands.times);
-        self.until = self.until.max(times.map(|(_, last)| last));
+        let timestamp_range = commands.and_then(|commands| commands.timestamp_range);
+        self.until = self.until.max(timestamp_range.map(|(_, last)| last));
     }
 
     /// Whether `commands` continue this plan without a gap, judging by the recorded positions.
@@ -200,7 +200,7 @@ impl Plan {
             let is_next = next_seq.is_none_or(|next| next == file.seq);
             let found = found.filter(|(_, commands)| is_next && self.is_continued_by(commands));
             let Some((checked, commands)) = found else {
-                return self.stop(&later_files[index..], files);
+                return self.mark_incomplete(&later_files[index..], files);
             };
             next_seq = file.seq.checked_add(1);
             self.advance_time(Some(commands));
@@ -210,13 +210,13 @@ impl Plan {
             match &commands.stop {
                 None => {}
                 Some(StopReason::Torn(_)) if is_last => {}
-                Some(_) => return self.stop(&later_files[index + 1..], files),
+                Some(_) => return self.mark_incomplete(&later_files[index + 1..], files),
             }
         }
     }
 
     /// Marks the plan as incomplete, and records `rest` as skipped.
-    fn stop(&mut self, rest: &[&File], files: &SortedMap<String, CheckedFile>) {
+    fn mark_incomplete(&mut self, rest: &[&File], files: &SortedMap<String, CheckedFile>) {
         self.is_complete = false;
         let rest = rest.iter().filter(|file| files.contains_key(&file.name));
         self.skipped.extend(rest.map(|file| SkippedFile {

@@ -25,7 +25,7 @@ pub(super) enum StopReason {
 pub(super) struct ValidPrefix {
     pub end: u64,
     /// The first and last timestamps in the prefix.
-    pub times: Option<(u64, u64)>,
+    pub timestamp_range: Option<(u64, u64)>,
     /// The log positions before the file's first command, if recorded.
     pub start_positions: Option<Positions>,
     /// The log positions at the end of the prefix, if recorded.
@@ -57,7 +57,7 @@ impl ValidPrefix {
 #[derive(Clone, Default)]
 struct ReadState {
     end: u64,
-    times: Option<(u64, u64)>,
+    timestamp_range: Option<(u64, u64)>,
     start_positions: Option<Positions>,
     positions: Positions,
     has_commands: bool,
@@ -84,8 +84,8 @@ impl ReadState {
     fn on_annotation(&mut self, text: &[u8], kind: AnnotationKind) {
         match kind {
             AnnotationKind::Timestamp(second) => {
-                let (first, last) = self.times.unwrap_or((second, second));
-                self.times = Some((first.min(second), last.max(second)));
+                let (first, last) = self.timestamp_range.unwrap_or((second, second));
+                self.timestamp_range = Some((first.min(second), last.max(second)));
             }
             AnnotationKind::Positions => {
                 self.positions.apply_annotation(text);
@@ -103,7 +103,7 @@ impl ReadState {
     fn into_prefix(self, stop: Option<StopReason>) -> ValidPrefix {
         ValidPrefix {
             end: self.end,
-            times: self.times,
+            timestamp_range: self.timestamp_range,
             start_positions: self.start_positions,
             positions: Some(self.positions).filter(Positions::is_complete),
             overlap: self.overlap,

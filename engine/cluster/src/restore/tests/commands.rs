@@ -24,7 +24,7 @@ fn aof(lines: &[&str]) -> Vec<u8> {
 
 /// Checks the keys that result from commands separated by semicolons.
 #[track_caller]
-fn check(script: &str, expected: &[(&str, &str, u64)]) {
+fn assert_replays_to(script: &str, expected: &[(&str, &str, u64)]) {
     let lines = Vec::from_iter(script.split("; "));
     assert_eq!(replay(&lines), pairs(expected), "{script}");
 }
@@ -91,27 +91,27 @@ fn deadlines_are_set_kept_moved_and_cleared() {
             ("SET k v; SET l w PXAT @; RENAME k l", ("l", "v", 0)),
             ("SET k v PXAT @; PEXPIREAT k 99 GT", ("k", "v", ms)),
         ] {
-            check(&script.replace('@', deadline), &[expected]);
+            assert_replays_to(&script.replace('@', deadline), &[expected]);
         }
-        check(&format!("PEXPIREAT k {deadline}"), &[]);
+        assert_replays_to(&format!("PEXPIREAT k {deadline}"), &[]);
     }
     let (soon, far) = (NEAR_DEADLINE_MS, FAR_DEADLINE_MS);
-    check("SET k v PXAT FAR; PEXPIREAT k SOON LT", &[("k", "v", soon)]);
-    check("SET k v PXAT SOON; PEXPIREAT k FAR", &[("k", "v", far)]);
-    check("SET k v; SET k w NX PXAT SOON", &[("k", "v", 0)]);
+    assert_replays_to("SET k v PXAT FAR; PEXPIREAT k SOON LT", &[("k", "v", soon)]);
+    assert_replays_to("SET k v PXAT SOON; PEXPIREAT k FAR", &[("k", "v", far)]);
+    assert_replays_to("SET k v; SET k w NX PXAT SOON", &[("k", "v", 0)]);
 }
 
 #[test]
 fn keys_do_not_expire_during_replay() {
     // Each command was logged before the key expired.
     let far = FAR_DEADLINE_MS;
-    check("SET k v PXAT PAST; PERSIST k", &[("k", "v", 0)]);
-    check("SET k v PXAT PAST; PEXPIREAT k FAR", &[("k", "v", far)]);
-    check("SET k v PXAT PAST; SET k w KEEPTTL", &[]);
-    check("SET k 1 PXAT PAST; INCRBY k 5", &[]);
-    check("SET k v PXAT PAST; RENAME k l; PERSIST l", &[("l", "v", 0)]);
-    check("SET k v PXAT PAST; DEL k; INCRBY k 5", &[("k", "5", 0)]);
-    check(
+    assert_replays_to("SET k v PXAT PAST; PERSIST k", &[("k", "v", 0)]);
+    assert_replays_to("SET k v PXAT PAST; PEXPIREAT k FAR", &[("k", "v", far)]);
+    assert_replays_to("SET k v PXAT PAST; SET k w KEEPTTL", &[]);
+    assert_replays_to("SET k 1 PXAT PAST; INCRBY k 5", &[]);
+    assert_replays_to("SET k v PXAT PAST; RENAME k l; PERSIST l", &[("l", "v", 0)]);
+    assert_replays_to("SET k v PXAT PAST; DEL k; INCRBY k 5", &[("k", "5", 0)]);
+    assert_replays_to(
         "SET k v PXAT PAST; SETRANGE k 1 w; PERSIST k",
         &[("k", "vw", 0)],
     );
@@ -120,7 +120,7 @@ fn keys_do_not_expire_during_replay() {
 }
 
 #[test]
-fn relative_times_count_from_when_they_were_written() {
+fn relative_ttls_start_at_the_aof_timestamp() {
     let mut out = Vec::new();
     encode::timestamp(&mut out, NOW_MS / 1000 - 50);
     encode::command(&mut out, &["SET", "k", "v", "EX", "100"]);
@@ -129,7 +129,7 @@ fn relative_times_count_from_when_they_were_written() {
     assert_eq!(found, pairs(&[("k", "v", NOW_MS + 50_000)]));
     assert_eq!(report.expired, 1);
     assert_eq!(report.last_timestamp, Some(NOW_MS / 1000 - 50));
-    check("SET k v EX 100", &[("k", "v", NOW_MS + 100_000)]);
+    assert_replays_to("SET k v EX 100", &[("k", "v", NOW_MS + 100_000)]);
 }
 
 #[test]

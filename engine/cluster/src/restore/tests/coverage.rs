@@ -12,7 +12,7 @@ use trilith_store::sorted::{SortedMap, SortedSet};
 const MOVING_RANGE: u32 = 7;
 
 /// Scans an archive that has all ranges at index 5 at time 10, and the moving range at `moving_index` at time `last`.
-fn archive(moving_index: u64, is_complete: bool, last: u64) -> Inventory {
+fn scanned_archive(moving_index: u64, is_complete: bool, last: u64) -> Inventory {
     let all = (0..u32::from(RANGE_COUNT)).map(|range| (range, 5));
     let mut text = Vec::new();
     Positions::from_iter(all).encode_all(&mut text);
@@ -52,7 +52,7 @@ fn select_sources(inventories: &[Inventory]) -> RangeSources {
 
 #[test]
 fn a_moving_range_is_restored_from_the_source_node() {
-    let sources = select_sources(&[archive(8, true, 12), archive(9, false, 12)]);
+    let sources = select_sources(&[scanned_archive(8, true, 12), scanned_archive(9, false, 12)]);
     assert_eq!(sources.missing, SortedSet::new());
     assert_eq!(sources.entries_behind, SortedMap::from([(MOVING_RANGE, 1)]));
     assert!(sources.by_archive[0].contains(&MOVING_RANGE));
@@ -60,6 +60,6 @@ fn a_moving_range_is_restored_from_the_source_node() {
 
 #[test]
 fn a_moving_range_is_not_restored_from_a_stale_archive() {
-    let sources = select_sources(&[archive(8, true, 12), archive(9, false, 13)]);
+    let sources = select_sources(&[scanned_archive(8, true, 12), scanned_archive(9, false, 13)]);
     assert_eq!(sources.missing, SortedSet::from([MOVING_RANGE]));
 }

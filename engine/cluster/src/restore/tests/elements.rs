@@ -11,19 +11,19 @@ use trilith_store::storage::{MemoryStorage, Object, Storage};
 const NOW_MS: u64 = 100;
 
 /// A hash in which `a` expires at 50, `b` at 200, and `c` never.
-const HASH: &[u8] = b"\x32\0\0\0\0\0\0\0\x03\x01\x01a\x011\x40\x97\x01b\x011\0\x01c\x011";
+const ENCODED_HASH: &[u8] = b"\x32\0\0\0\0\0\0\0\x03\x01\x01a\x011\x40\x97\x01b\x011\0\x01c\x011";
 
 fn snapshot() -> Vec<u8> {
-    [b"REDIS0012\x18\x01h", HASH, b"\xff", &[0; 8]].concat()
+    [b"REDIS0012\x18\x01h", ENCODED_HASH, b"\xff", &[0; 8]].concat()
 }
 
 /// Returns the fields from `a` to `d` that exist in the hash `h`.
-fn fields(sink: &mut MapSink) -> String {
+fn existing_fields(sink: &mut MapSink) -> String {
     let exists = |field: &char| sink.store.run(&format!("HEXISTS h {field}")) == ":1";
     ('a'..='d').filter(exists).collect()
 }
 
-fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
+fn fields_after_replay(mut file: Vec<u8>, lines: &str) -> String {
     file.extend(encode_aof(lines.split_terminator("; ")));
     let mut sink = MapSink::at(NOW_MS);
     load_into(&mut sink, &file, false).unwrap();
@@ -32,7 +32,7 @@ fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
         !deadlines.contains(":7036") || lines.contains("9999"),
         "a placeholder is left: {deadlines}"
     );
-    fields(&mut sink)
+    existing_fields(&mut sink)
 }
 
 #[test]
@@ -47,17 +47,20 @@ fn an_expired_field_of_a_snapshot_is_not_loaded() {
     let mut sink = MapSink::at(NOW_MS);
     let reader = block_on(storage.open(object.clone())).unwrap();
     let report = block_on(load_rdb(reader, object, options, &mut sink, |_| {})).unwrap();
-    assert_eq!((fields(&mut sink).as_str(), report.lost), ("bc", 0));
+    assert_eq!(
+        (existing_fields(&mut sink).as_str(), report.lost),
+        ("bc", 0)
+    );
     assert_eq!(sink.store.run("HPEXPIRETIME h FIELDS 2 b c"), "[:200 :-1]");
 }
 
 #[test]
 fn an_expired_field_of_a_logged_restore_is_not_loaded() {
     let mut file = Vec::new();
-    let payload = with_footer([b"\x18", HASH].concat(), 12);
+    let payload = with_footer([b"\x18", ENCODED_HASH].concat(), 12);
     encode::command(&mut file, &[&b"RESTORE"[..], b"h", b"0", &payload]);
-    assert_eq!(fields_after(file.clone(), ""), "bc");
-    assert_eq!(fields_after(file, "HPERSIST h FIELDS 1 a"), "abc");
+    assert_eq!(fields_after_replay(file.clone(), ""), "bc");
+    assert_eq!(fields_after_replay(file, "HPERSIST h FIELDS 1 a"), "abc");
 }
 
 #[test]
@@ -89,14 +92,14 @@ fn the_last_logged_field_deadline_wins() {
         ("HSETEX h EX 5 FIELDS 1 d 1", "bcd"),
         ("HPEXPIREAT h 999999999999999999 FIELDS 1 a", "abc"),
     ] {
-        assert_eq!(fields_after(snapshot(), lines), expected, "{lines}");
+        assert_eq!(fields_after_replay(snapshot(), lines), expected, "{lines}");
     }
 }
 
 #[test]
 fn field_deadlines_beyond_the_deferral_limit_survive_replay() {
     // A real deadline that could be mistaken for a shifted one.
-    const FAR_FIELD_MS: u64 = (1 << 46) - (1 << 43) + 50;
+    const FAR_FUTURE_FIELD_DEADLINE_MS: u64 = (1 << 46) - (1 << 43) + 50;
     let mut lines = Vec::from_iter(
         (0..3000).map(|n| format!("HSETEX g PXAT {} FIELDS 1 {n} 1", 50 + n % 2 * 150)),
     );
@@ -104,7 +107,7 @@ fn field_deadlines_beyond_the_deferral_limit_survive_replay() {
         "HPEXPIREAT g 300 GT FIELDS 1 2000".to_owned(),
         "HPEXPIREAT g 40 GT FIELDS 1 2001".to_owned(),
         "HPERSIST g FIELDS 1 2002".to_owned(),
-        format!("HPEXPIREAT g {FAR_FIELD_MS} FIELDS 1 2004"),
+        format!("HPEXPIREAT g {FAR_FUTURE_FIELD_DEADLINE_MS} FIELDS 1 2004"),
         "COPY g h".to_owned(),
     ]);
     let mut sink = MapSink::at(NOW_MS);
@@ -112,7 +115,8 @@ fn field_deadlines_beyond_the_deferral_limit_survive_replay() {
     for key in ["g", "h"] {
         let reads =
             format!("HLEN {key}; HPEXPIRETIME {key} FIELDS 8 0 1 2000 2001 2002 2004 2998 2999");
-        let expected = format!("[:1503 [:-2 :200 :300 :200 :-1 :{FAR_FIELD_MS} :-2 :200]]");
+        let expected =
+            format!("[:1503 [:-2 :200 :300 :200 :-1 :{FAR_FUTURE_FIELD_DEADLINE_MS} :-2 :200]]");
         assert_eq!(sink.store.run(&reads), expected);
     }
 }

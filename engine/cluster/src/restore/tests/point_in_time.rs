@@ -18,7 +18,7 @@ struct Workload {
     files: BTreeMap<String, Vec<u8>>,
     /// The sequence number of the current file, and its last timestamp.
     seq: u64,
-    second: u64,
+    last_timestamp_secs: u64,
     state: Pairs,
     history: BTreeMap<u64, Pairs>,
 }
@@ -31,7 +31,7 @@ impl Workload {
             manifest: Manifest::default(),
             files: BTreeMap::new(),
             seq: 0,
-            second: 0,
+            last_timestamp_secs: 0,
             state: Pairs::new(),
             history: BTreeMap::new(),
         };
@@ -51,10 +51,10 @@ impl Workload {
         let runtime = self.runtime.clone();
         runtime.sleep(Duration::from_millis(pause)).await;
         let now_ms = runtime.wall_ms();
-        if now_ms / 1000 != self.second {
-            self.second = now_ms / 1000;
-            let second = self.second;
-            encode::timestamp(self.file(), second);
+        if now_ms / 1000 != self.last_timestamp_secs {
+            self.last_timestamp_secs = now_ms / 1000;
+            let last_timestamp_secs = self.last_timestamp_secs;
+            encode::timestamp(self.file(), last_timestamp_secs);
         }
         let key = format!("key-{}", self.rng.below(700)).into_bytes();
         match self.rng.below(1000) {
@@ -82,7 +82,8 @@ impl Workload {
             let index = self.rng.next();
             Positions::encode(self.file(), [(7, index)]);
         }
-        self.history.insert(self.second, self.state.clone());
+        self.history
+            .insert(self.last_timestamp_secs, self.state.clone());
         if self.rng.below(1500) == 0 {
             self.rewrite();
         }
@@ -92,7 +93,7 @@ impl Workload {
     fn rewrite(&mut self) {
         let now = self.runtime.wall_ms() / 1000;
         self.seq += 1;
-        self.second = now;
+        self.last_timestamp_secs = now;
         let file = self.file();
         Positions::from_iter([(7, 1)]).encode_all(file);
         encode::timestamp(file, now);

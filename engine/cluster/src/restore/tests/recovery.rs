@@ -343,7 +343,7 @@ fn truncation_at_any_offset_recovers_the_complete_batches() {
 }
 
 #[test]
-fn any_bit_flip_recovers_a_state_from_the_history() {
+fn recovery_after_any_bit_flip_yields_a_past_state() {
     let history = History::new();
     let archive = history.archive(15);
     for (object, bytes) in &archive.0 {

@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         let (shards, request, range) = (Arc::clone(&self.shards), call.request, call.range);
         let procedure = postcard::from_bytes(&std::mem::take(&mut call.payload));
         self.env.spawn(async move {
-            let deadline = Deadline::OfCall(request);
+            let deadline = Deadline::Forwarded(request);
             let result = match procedure {
                 Ok(Procedure::Run(job)) => {
                     executor.serve_job(range, job, call.origin, deadline).await

@@ -25,7 +25,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         for message in packet.messages {
             match message {
                 PeerMessage::LedRanges(led) => {
-                    if self.cluster.record_led(from, led) && !has_failed {
+                    if self.cluster.record_led_ranges(from, led) && !has_failed {
                         self.shards.refresh_view_soon();
                     }
                 }
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 self.watches.on_remote_update(from, &ended, &renewed)
             }
             PeerMessage::HostRequest { request, payload } => {
-                self.cluster.serve_host(from, request, payload)
+                self.cluster.serve_host_query(from, request, payload)
             }
             PeerMessage::Waiters(waiters) => self.blocking.on_remote_waiters(from, waiters),
             PeerMessage::KeyLock { owner, keys } => {
@@ -117,7 +117,8 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 self.cluster.complete(request, outcome);
             }
             PeerMessage::Map(map)
-                if self.cluster.is_foreign(&map) || self.admin.defer_until_persisted(&map) => {}
+                if self.cluster.has_different_mode(&map)
+                    || self.admin.defer_until_persisted(&map) => {}
             message => return Some(message),
         }
         None
@@ -135,10 +136,10 @@ impl<S: Storage, R: Runtime> Components<S, R> {
             PeerMessage::Request(forwarded)
             | PeerMessage::RequestInTerm { forwarded, .. }
             | PeerMessage::RequestWithDeadline { forwarded, .. } => forwarded.range,
-            PeerMessage::Inquiry(inquiry) => inquiry.range,
+            PeerMessage::StatusQuery(inquiry) => inquiry.range,
             PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => *range,
             PeerMessage::Response { request, .. } | PeerMessage::Status { request, .. } => {
-                return self.shards.sender_of(*request);
+                return self.shards.shard_of_request(*request);
             }
             _ => return 0,
         };

@@ -169,17 +169,17 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     }
     let map = read_map(&store).await?;
     if options.health.lineage == Lineage::default() {
-        options.health.lineage = Lineage::unrecorded(runtime.seed());
+        options.health.lineage = Lineage::ephemeral(runtime.seed());
     }
     let env = Arc::new(Env::new(runtime, store, transport, options));
     let (store, options) = (&env.store, &env.options);
     let count = options.shards.clamp(1, usize::from(env.mode.range_count()));
-    let ring = ring_options(&env);
+    let ring = replica_options(&env);
     let mut shards = Vec::with_capacity(count);
     for index in 0..count {
         let mut mux = ReplicaMux::new(env.id, ring.clone(), env.runtime.seed());
         mux.set_shard(index as u64, count as u64);
-        mux.set_token(options.health.lineage.current().token);
+        mux.set_process_token(options.health.lineage.current().token);
         shards.push(Shard::new(&env, mux));
     }
     for (range, member) in destroyed {
@@ -210,17 +210,18 @@ pub(super) async fn start<S: Storage, R: Runtime>(
 }
 
 /// The options of the replicas, fitted to the memory budget and the mode.
-fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
+fn replica_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
     let (options, mode) = (&env.options, env.mode);
     let (ring, memory_bytes) = (&options.ring, options.store.memory_bytes);
     let keep_bytes = memory_bytes / RETAINED_MEMORY_DIVISOR / usize::from(mode.range_count());
-    let unapplied_bytes = (memory_bytes / UNAPPLIED_MEMORY_DIVISOR).max(2 * ring.message_bytes);
+    let max_unapplied_bytes =
+        (memory_bytes / UNAPPLIED_MEMORY_DIVISOR).max(2 * ring.max_message_bytes);
     let is_standalone = mode == Mode::Standalone;
     replica::Options {
         retained_bytes: ring.retained_bytes.min(keep_bytes.max(MIN_RETAINED_BYTES)),
-        unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
+        max_unapplied_bytes: ring.max_unapplied_bytes.min(max_unapplied_bytes),
         // In standalone mode, the single range receives the writes of all clients.
-        uncommitted_bytes: (ring.uncommitted_bytes)
+        max_uncommitted_bytes: (ring.max_uncommitted_bytes)
             .max(usize::from(is_standalone) * env.command_memory.max_bytes),
         announces_commits: is_standalone,
         // Where writes are not synced, an append waits only for the occasional rotation of the WAL, which is three fsyncs.
@@ -236,7 +237,7 @@ fn ring_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options {
 
 fn bootstrap_or_join(mux: &mut ReplicaMux, has_map: bool, mode: Mode, options: &DriverOptions) {
     match &options.start {
-        StartMode::Join { contacts } => mux.set_contacts(contacts.clone()),
+        StartMode::Join { contacts } => mux.set_seed_nodes(contacts.clone()),
         // The node may have stopped before its initial cluster map was committed.
         StartMode::Bootstrap { quorum } if !has_map && mux.replica(META).is_some() => {
             let (address, zone) = (options.address.clone(), options.zone.clone());
@@ -244,7 +245,7 @@ fn bootstrap_or_join(mux: &mut ReplicaMux, has_map: bool, mode: Mode, options: &
             mux.bootstrap_cluster(map.with_mode(mode));
         }
         StartMode::BootstrapWithPeers { map } if !has_map => {
-            mux.set_contacts(map.members.keys().copied().collect());
+            mux.set_seed_nodes(map.members.keys().copied().collect());
             if mux.replica(META).is_some() {
                 mux.bootstrap_cluster(map.clone());
             }

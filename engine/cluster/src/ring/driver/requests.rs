@@ -13,10 +13,10 @@ use trilith_store::sorted::Queue;
 
 /// Requests that one task makes and then awaits together.
 #[derive(Clone, Default)]
-pub struct RequestGroup(Arc<Mutex<Outcomes>>);
+pub struct RequestGroup(Arc<Mutex<GroupState>>);
 
 #[derive(Default)]
-struct Outcomes {
+struct GroupState {
     outcomes: Vec<Option<Outcome>>,
     pending: usize,
     waker: Option<Waker>,
@@ -61,7 +61,7 @@ impl RequestGroup {
 }
 
 /// Builds the outcome of a request that completed with `reply`, at log index `index` of its range.
-pub fn done(reply: Reply, index: u64) -> Outcome {
+pub fn done_outcome(reply: Reply, index: u64) -> Outcome {
     let at = LogId { term: 0, index };
     Outcome::Done { reply, at }
 }
@@ -76,7 +76,7 @@ struct PendingRequest {
 }
 
 /// The pending requests of one shard, or those to other nodes.
-pub struct Requests {
+pub struct PendingRequests {
     pending: Queue<PendingRequest>,
     next: RequestId,
     /// Whether the node has been closed. No tick or packet will complete a request any more, so new ones get their fallback
@@ -84,7 +84,7 @@ pub struct Requests {
     is_closed: bool,
 }
 
-impl Requests {
+impl PendingRequests {
     /// Creates an empty set of requests, whose IDs start at `first`.
     pub fn new(first: RequestId) -> Self {
         Self {
@@ -116,7 +116,7 @@ impl Requests {
     }
 
     /// The IDs of the pending requests that may have side effects.
-    pub fn writes(&self) -> Vec<RequestId> {
+    pub fn pending_write_ids(&self) -> Vec<RequestId> {
         let all = self.pending.iter();
         let writes = all.filter(|(_, pending)| pending.fallback == Outcome::Unknown);
         writes.map(|(request, _)| request).collect()

@@ -10,11 +10,11 @@ pub const RETRY_TIMEOUT_MS: u64 = 5_000;
 /// The maximum size of an atomic write.
 pub const MAX_ATOMIC_BYTES: usize = 512 << 20;
 
-pub const ATOMIC_LIMIT: Reply = Reply::error(
+pub const ATOMIC_WRITE_TOO_LARGE: Reply = Reply::error(
     "ERR the request exceeds the 512 MiB limit for an atomic write, and nothing was written: split it into \
      smaller requests",
 );
-pub const NOT_UPGRADED: Reply = Reply::error(
+pub const CLUSTER_NOT_UPGRADED: Reply = Reply::error(
     "ERR this command is unavailable until every member of the cluster is upgraded, and nothing was written: \
      upgrade the other nodes first",
 );
@@ -37,7 +37,7 @@ pub enum Failure {
     /// The client disconnected during an outage, and its write was dropped.
     Abandoned,
     /// The read did not run, and a later write of its pipeline may have taken effect.
-    Overtaken,
+    ReadOvertakenByWrite,
     /// The command exceeds the memory quota of a log entry and has had no effect. It may still succeed on an overlay (a
     /// private write buffer), where it runs incrementally.
     TooLarge(Box<Reply>),
@@ -46,7 +46,10 @@ pub enum Failure {
 impl Failure {
     /// Whether the command had no effect for a temporary reason, such as an election.
     pub fn is_transient(&self) -> bool {
-        matches!(self, Self::NoLeader | Self::TooBusy | Self::Overtaken)
+        matches!(
+            self,
+            Self::NoLeader | Self::TooBusy | Self::ReadOvertakenByWrite
+        )
     }
 }
 
@@ -65,7 +68,7 @@ impl From<Failure> for Reply {
             Failure::Abandoned => {
                 "TRYAGAIN the connection was closed while this node could not serve it: nothing was written"
             }
-            Failure::Overtaken => {
+            Failure::ReadOvertakenByWrite => {
                 "TRYAGAIN the leader changed before this read ran, and a later write of the pipeline may have taken \
                  effect: try again"
             }
@@ -94,7 +97,7 @@ impl<E: Into<Reply>> From<E> for JobError {
 /// Converts the reply of an applied entry into a `Response`. Nodes exchange plain replies, so the typed failure is
 /// recovered here.
 #[inline]
-pub fn from_entry(reply: Reply) -> Response {
+pub fn from_applied_reply(reply: Reply) -> Response {
     match reply.is_over_quota() {
         true => Err(Failure::TooLarge(reply.into())),
         false => Ok(reply),
@@ -112,7 +115,7 @@ pub fn into_replies(responses: Vec<Response>) -> Vec<Reply> {
 
 /// Returns the error of a command that ran in parts, if any part failed. Most errors guarantee that nothing was written, so
 /// a write returns such an error only if the guarantee holds for every part.
-pub fn error_of_parts(command: &Command, parts: &[Response]) -> Option<Response> {
+pub fn merge_part_errors(command: &Command, parts: &[Response]) -> Option<Response> {
     let is_error = |part: &Response| part.as_ref().map_or(true, Reply::is_error);
     let first = parts.iter().find(|part| is_error(part))?;
     if command.is_write() && !parts.iter().all(is_error) {

@@ -11,7 +11,7 @@ use trilith_redis::slot::range_of_slot;
 use trilith_store::{Runtime, Storage};
 
 pub const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
-const NO_PATTERNS: Reply = Reply::error(
+const SORT_PATTERNS_DENIED: Reply = Reply::error(
     "ERR BY and GET options of SORT denied in Cluster mode: the keys they refer to may be on other nodes",
 );
 pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by");
@@ -46,11 +46,11 @@ pub enum Route {
 impl Route {
     pub const SHARED_OVERLAY: Self = Self::Overlay { is_slow: false };
 
-    /// Returns the route of a command, ignoring the size of its values. `can_span` is whether the command may span ranges;
+    /// Returns the route of a command, ignoring the size of its values. `can_span_ranges` is whether the command may span ranges;
     /// it never affects whether the route is [`Route::Range`].
     #[inline]
-    pub fn of(command: &Command, mode: Mode, can_span: bool) -> Self {
-        let spanning = |is_slow| match can_span {
+    pub fn of(command: &Command, mode: Mode, can_span_ranges: bool) -> Self {
+        let spanning = |is_slow| match can_span_ranges {
             true => Self::Overlay { is_slow },
             false => Self::CrossSlot,
         };
@@ -69,12 +69,12 @@ impl Route {
             (Ok(None), _) => Self::NoKey,
             // Outside database 0 each part has its own quota, so a large part could be rejected while the others succeed.
             (_, (1.., Command::MSet(args) | Command::Del(args)))
-                if can_span && args.len() > MAX_SCATTERED_ARGS =>
+                if can_span_ranges && args.len() > MAX_SCATTERED_ARGS =>
             {
                 Self::SHARED_OVERLAY
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
-            (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span => Self::Scatter,
+            (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span_ranges => Self::Scatter,
             // Writes share one overlay (write buffer): with one each, every write would wait for the previous one.
             _ => spanning(!command.is_write()),
         }
@@ -127,7 +127,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
 
     #[inline]
     pub fn route(&self, commands: &[Command], consistency: Consistency) -> Vec<Route> {
-        let can_span = self.logs.can_span_ranges(consistency) && consistency.r <= 1;
+        let can_span_ranges = self.logs.can_span_ranges(consistency) && consistency.r <= 1;
         let is_too_strict =
             || consistency.w.max(consistency.r) > 1 && self.cluster.is_single_node();
         // Whether an earlier command may give a key a large value that the current state does not reflect.
@@ -138,7 +138,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             let renames =
                 |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
             is_stale |= command.parts().iter().any(renames);
-            let route = match Route::of(command, self.env.mode, can_span) {
+            let route = match Route::of(command, self.env.mode, can_span_ranges) {
                 // On an overlay (a private write buffer), a large write is logged incrementally and its reply is paged.
                 // This must be decided now: by the time that an entry is rejected, the commands submitted after it have
                 // overtaken it.
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
                     argument_bytes += earlier.iter().map(Command::argument_bytes).sum::<usize>();
                     is_stale |= argument_bytes as u64 > self.env.store.limits().increment_bytes();
-                    match self.is_large(command, range, is_stale) {
+                    match self.needs_overlay(command, range, is_stale) {
                         true => Route::SHARED_OVERLAY,
                         false => Route::Range(range),
                     }
@@ -162,14 +162,14 @@ impl<S: Storage, R: Runtime> Router<S, R> {
     }
 
     /// Whether a write that was too large for one log entry may still succeed incrementally, on an overlay (write buffer).
-    pub fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
+    pub fn can_retry_on_overlay(&self, command: &Command, route: Route) -> bool {
         matches!(route, Route::Range(_))
             && command.needs_entry()
             && command.may_be_large()
             && self.cluster.supports_semantics_v4()
     }
 
-    fn is_large(&self, command: &Command, range: RangeId, is_stale: bool) -> bool {
+    fn needs_overlay(&self, command: &Command, range: RangeId, is_stale: bool) -> bool {
         let (store, time_ms) = (&self.env.store, || self.logs.time_of(range));
         let is_unknown = || is_stale || !self.shards.has_replica(range);
         let is_large_read = |command: &Command| {
@@ -192,7 +192,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
 /// The reply to a command with the route [`Route::CrossSlot`].
 pub fn cross_slot_error(command: &Command) -> Reply {
     match command.split_database().1 {
-        Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
+        Command::Call(call) if call.reads_unnamed_keys() => SORT_PATTERNS_DENIED,
         _ => CROSSSLOT,
     }
 }
@@ -245,8 +245,8 @@ mod tests {
         ] {
             for database in [0, 1] {
                 let command = parse(line).unwrap().in_database(database);
-                let routes =
-                    [true, false].map(|can_span| Route::of(&command, Mode::Cluster, can_span));
+                let routes = [true, false]
+                    .map(|can_span_ranges| Route::of(&command, Mode::Cluster, can_span_ranges));
                 assert_eq!(routes, [single_node, multi_node], "{line}");
             }
         }

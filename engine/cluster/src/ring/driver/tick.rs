@@ -10,22 +10,22 @@ const TICK_INTERVAL: Duration = Duration::from_millis(25);
 /// Driver ticks between ticks of the replicas. There are many replicas, and this is still twice the heartbeat rate.
 const REPLICA_TICKS: u64 = 2;
 /// Ticks between refreshes of the cluster view, and between health checks.
-const REFRESH_TICKS: u64 = 4;
+const VIEW_REFRESH_TICKS: u64 = 4;
 /// Ticks between polls of blocked clients' keys, for ranges where no local replica reports changes.
-const POLL_TICKS: u64 = 4;
+const BLOCKED_KEY_POLL_TICKS: u64 = 4;
 /// Ticks between checks for timed-out requests, expired keys and completed flushes.
 const MAINTENANCE_TICKS: u64 = 10;
-/// Ticks between join requests (one second). During the first second, `REFRESH_TICKS` applies instead.
-const JOIN_TICKS: u64 = 40;
+/// Ticks between join requests (one second). During the first second, `VIEW_REFRESH_TICKS` applies instead.
+const JOIN_RETRY_TICKS: u64 = 40;
 /// Ticks between checks for dead records to reclaim (two seconds).
 const RECLAIM_TICKS: u64 = 80;
 
 /// Ticks between lease renewals for watches and paged replies on other nodes (five seconds).
-const RENEW_TICKS: u64 = 200;
+const LEASE_RENEWAL_TICKS: u64 = 200;
 
 /// Runs the tick loop until the driver is closed or dropped. A failed driver only refreshes its view, to redirect clients.
 pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Components<S, R>>, runtime: R) {
-    let mut last_flushes = None;
+    let mut last_flush_count = None;
     for tick in 1_u64.. {
         runtime.sleep(TICK_INTERVAL).await;
         let Some(parts) = parts.upgrade() else {
@@ -33,41 +33,42 @@ pub async fn run_ticks<S: Storage, R: Runtime>(parts: Weak<Components<S, R>>, ru
         };
         parts.env.record_tick();
         if parts.env.stop_reason().is_none() {
-            parts.tick(tick, &mut last_flushes);
+            parts.tick(tick, &mut last_flush_count);
             continue;
         }
         parts.env.store.key_locks().expire(u64::MAX);
         if parts.env.is_closed() {
             return;
-        } else if tick.is_multiple_of(REFRESH_TICKS) {
+        } else if tick.is_multiple_of(VIEW_REFRESH_TICKS) {
             parts.shards.refresh_view();
         }
     }
 }
 
 impl<S: Storage, R: Runtime> Components<S, R> {
-    fn tick(&self, tick: u64, last_flushes: &mut Option<u64>) {
+    fn tick(&self, tick: u64, last_flush_count: &mut Option<u64>) {
         self.shards.check_store();
-        if tick.is_multiple_of(REFRESH_TICKS) {
-            self.health.witness.check_map();
+        if tick.is_multiple_of(VIEW_REFRESH_TICKS) {
+            self.health.witness.stop_if_replaced();
             self.health.check();
         }
         self.eviction.enforce();
-        self.watches.maintain(tick.is_multiple_of(RENEW_TICKS));
+        self.watches
+            .maintain(tick.is_multiple_of(LEASE_RENEWAL_TICKS));
         if tick.is_multiple_of(RECLAIM_TICKS) {
             self.env.store.ranges().reclaim();
         }
-        if tick.is_multiple_of(RENEW_TICKS) {
+        if tick.is_multiple_of(LEASE_RENEWAL_TICKS) {
             self.pages.renew();
         }
         if tick.is_multiple_of(REPLICA_TICKS) {
             self.logs.solo.tick_ranges();
             self.expiry.step_clocks_back();
         }
-        if tick.is_multiple_of(REFRESH_TICKS) || self.cluster.is_view_stale() {
+        if tick.is_multiple_of(VIEW_REFRESH_TICKS) || self.cluster.is_view_stale() {
             self.shards.refresh_view();
         }
-        if tick.is_multiple_of(POLL_TICKS) {
+        if tick.is_multiple_of(BLOCKED_KEY_POLL_TICKS) {
             self.blocking.poll();
         }
         if tick.is_multiple_of(MAINTENANCE_TICKS) {
@@ -77,12 +78,12 @@ impl<S: Storage, R: Runtime> Components<S, R> {
             let clock_ms = self.env.deadline_clock_ms();
             let due_ms = clock_ms.saturating_sub(self.cluster.timeout_extension_ms());
             self.shards.expire_requests(due_ms);
-            self.shards.notify_flushed(last_flushes);
-            self.shards.retain_log();
+            self.shards.notify_flushed(last_flush_count);
+            self.shards.update_wal_retention();
             self.expiry.sweep();
         }
-        let is_early_attempt = tick < JOIN_TICKS && tick.is_multiple_of(REFRESH_TICKS);
-        if is_early_attempt || tick.is_multiple_of(JOIN_TICKS) {
+        let is_early_attempt = tick < JOIN_RETRY_TICKS && tick.is_multiple_of(VIEW_REFRESH_TICKS);
+        if is_early_attempt || tick.is_multiple_of(JOIN_RETRY_TICKS) {
             self.admin.update_map();
         }
         let scrub_ticks =

@@ -142,7 +142,7 @@ impl Outcome {
     }
 
     /// Whether the outcome of any write is unknown.
-    pub(in crate::ring) fn has_unknown(&self) -> bool {
+    pub(in crate::ring) fn has_unknown_outcome(&self) -> bool {
         match self {
             Self::Batch {
                 is_rest_unknown, ..

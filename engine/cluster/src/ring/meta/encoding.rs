@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn only_later_semantics_change_the_layout() {
+    fn oldest_semantics_version_keeps_the_legacy_layout() {
         let encoded = |semantics| round_trip(ClusterMap { semantics, ..map() });
         let oldest = encoded(OLDEST_SEMANTICS);
         assert!(oldest.starts_with(b"\x01\x01\x01\x061:6379"));

@@ -152,7 +152,7 @@ impl ClusterMap {
     /// learners: in standalone mode, every active member has a replica.
     pub fn target_placement(&self, range: RangeId) -> (Cow<'_, [NodeId]>, Quorum) {
         if range == META {
-            return (self.meta_holders().into(), self.meta_quorum());
+            return (self.meta_replica_nodes().into(), self.meta_quorum());
         }
         let holders = self.holders(range);
         if self.mode == Mode::Cluster || holders.is_empty() {
@@ -170,7 +170,7 @@ impl ClusterMap {
     }
 
     /// The nodes that should hold the meta range: the one, three or five active members with the lowest ids.
-    pub fn meta_holders(&self) -> Vec<NodeId> {
+    pub fn meta_replica_nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.active().collect();
         let count = nodes.len().min(MAX_META_REPLICAS);
         let odd_count = count.saturating_sub(1) | 1;
@@ -180,7 +180,7 @@ impl ClusterMap {
 
     /// The quorums of the meta range: a majority of its replicas.
     pub fn meta_quorum(&self) -> Quorum {
-        let n = self.meta_holders().len().max(1) as u8;
+        let n = self.meta_replica_nodes().len().max(1) as u8;
         let majority = n / 2 + 1;
         Quorum::new(n, majority, majority).unwrap_or(Quorum::SINGLE)
     }

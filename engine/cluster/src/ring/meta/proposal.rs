@@ -179,7 +179,7 @@ impl ClusterMap {
                 if self.mode != Mode::Standalone || !self.holders(0).contains(node) {
                     return Err(ProposalError::NotVoter);
                 }
-                self.table = self.table.led_by(*node);
+                self.table = self.table.with_preferred_leader(*node);
             }
         }
         let replicas = usize::from(self.quorum.replica_count());

@@ -34,11 +34,13 @@ impl ClusterMap {
         match successor {
             Some((node, info)) => {
                 if !self.table.rows().flatten().any(|&holder| holder == node) {
-                    self.table = self.table.substituted(dead, node);
+                    self.table = self.table.with_node_replaced(dead, node);
                 }
                 self.insert(node, info);
             }
-            None if !self.can_spare(dead) => return Err(ProposalError::TooFewMembers),
+            None if !self.has_enough_members_without(dead) => {
+                return Err(ProposalError::TooFewMembers);
+            }
             None => {}
         }
         self.members.remove(&dead);
@@ -48,7 +50,7 @@ impl ClusterMap {
     }
 
     /// Whether the other members are enough to hold N replicas of every range.
-    pub fn can_spare(&self, member: NodeId) -> bool {
+    pub fn has_enough_members_without(&self, member: NodeId) -> bool {
         let has_weight = |node: &NodeId| self.members.get(node).is_some_and(|info| info.weight > 0);
         let others = self.active().filter(|node| *node != member);
         others.filter(has_weight).count() >= usize::from(self.quorum.replica_count())
@@ -93,7 +95,10 @@ mod tests {
             map.apply(&proposal).unwrap();
             map.apply(&proposal).unwrap();
             assert_eq!(map.version, before.version + 1);
-            assert_eq!(map.table, before.table.substituted(NodeId(2), NodeId(9)));
+            assert_eq!(
+                map.table,
+                before.table.with_node_replaced(NodeId(2), NodeId(9))
+            );
             assert!(map.removed.contains(&NodeId(2)));
             let outcome = map.apply(&replace(&before, 2, 8));
             assert_eq!(outcome, Err(ProposalError::NoSuchNode));

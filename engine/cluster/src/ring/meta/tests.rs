@@ -164,7 +164,7 @@ fn last_node_cannot_be_removed_or_drained() {
 
 #[test]
 fn meta_range_has_an_odd_number_of_replicas() {
-    let replica_count = |nodes| map(nodes).meta_holders().len();
+    let replica_count = |nodes| map(nodes).meta_replica_nodes().len();
     assert_eq!([1, 2, 3, 4, 5, 8].map(replica_count), [1, 1, 3, 3, 5, 5]);
     assert_eq!(map(5).meta_quorum(), Quorum::new(5, 3, 3).unwrap());
 }

@@ -8,8 +8,8 @@
 use bytes::Bytes;
 
 use super::deadline::Deadline;
-use super::packet::{ForwardedRequest, Inquiry, PeerMessage, RequestKind, RequestStatus};
-use super::receipts::{Receipts, RequestTracker};
+use super::packet::{ForwardedRequest, PeerMessage, RequestKind, RequestStatus, StatusQuery};
+use super::receipts::{RequestIdScans, RequestTracker};
 use super::{MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
@@ -17,11 +17,11 @@ use trilith_redis::command::{Receipt, with_receipts};
 use trilith_store::sorted::{Queue, SortedMap};
 
 /// The time after which a forwarded request's outcome is reported as unknown.
-const TIMEOUT_MS: u64 = 5_000;
+const FORWARD_TIMEOUT_MS: u64 = 5_000;
 /// The shorter timeout for when the target node is unreachable and the local log cannot reveal the outcome.
 const UNREACHABLE_TIMEOUT_MS: u64 = 2_000;
 /// The interval between status inquiries about a request without a response.
-const INQUIRY_INTERVAL_MS: u64 = 1_000;
+const STATUS_QUERY_INTERVAL_MS: u64 = 1_000;
 /// The maximum number of nodes to which one request is forwarded in turn.
 const MAX_ATTEMPTS: usize = 6;
 
@@ -30,10 +30,10 @@ const MAX_ATTEMPTS: usize = 6;
 pub(super) struct OutboundRequests {
     /// The requests that await a response, by the id of their current attempt.
     pub(super) pending: Queue<OutboundRequest>,
-    pub(super) receipts: Receipts,
+    pub(super) request_id_scans: RequestIdScans,
     next_attempt_id: RequestId,
     /// The increment between attempt ids.
-    stride: RequestId,
+    attempt_id_stride: RequestId,
 }
 
 /// A client's request for the leader of a range.
@@ -46,13 +46,13 @@ pub(super) struct OutboundRequest {
     pub(super) min_replicas: u8,
     pub(super) has_piggybacked_reads: bool,
     /// The leader's response, held until the local replica has applied the writes or resolved their outcome.
-    early_response: Option<Outcome>,
+    deferred_response: Option<Outcome>,
     /// The client's deadline. Each attempt may have an earlier one.
     deadline_ms: u64,
     /// The time until which the current target may append the request.
     valid_until_ms: u64,
-    since_ms: u64,
-    last_inquiry_ms: u64,
+    timeout_start_ms: u64,
+    last_status_query_ms: u64,
     /// The nodes that the request was sent to, in order.
     targets: Vec<NodeId>,
     pub(super) tracker: Option<RequestTracker>,
@@ -63,7 +63,7 @@ impl OutboundRequests {
     pub(super) fn new(salt: u64) -> Self {
         Self {
             next_attempt_id: salt >> 2,
-            stride: 1,
+            attempt_id_stride: 1,
             ..Self::default()
         }
     }
@@ -71,7 +71,7 @@ impl OutboundRequests {
     /// Makes future attempt ids congruent to `index` modulo `count`, so that they are unique across shards.
     pub(super) fn set_shard(&mut self, index: u64, count: u64) {
         self.next_attempt_id = self.next_attempt_id - self.next_attempt_id % count + index;
-        self.stride = count;
+        self.attempt_id_stride = count;
     }
 }
 
@@ -91,11 +91,11 @@ impl OutboundRequest {
             payloads,
             min_replicas,
             has_piggybacked_reads: false,
-            early_response: None,
+            deferred_response: None,
             deadline_ms,
             valid_until_ms: 0,
-            since_ms: now.monotonic_ms,
-            last_inquiry_ms: now.monotonic_ms,
+            timeout_start_ms: now.monotonic_ms,
+            last_status_query_ms: now.monotonic_ms,
             targets: Vec::new(),
             tracker: None,
         }
@@ -109,8 +109,10 @@ impl OutboundRequest {
     /// Replies with the results known so far. `rest` is the outcome of the writes without a reply.
     pub(super) fn finish(mut self, rest: Outcome) -> MuxEffect {
         let replies = self.tracker.take().and_then(|tracker| tracker.replies);
-        let outcome = match (self.early_response.take(), replies) {
-            (Some(response), _) if rest == Outcome::Unknown && !response.has_unknown() => response,
+        let outcome = match (self.deferred_response.take(), replies) {
+            (Some(response), _) if rest == Outcome::Unknown && !response.has_unknown_outcome() => {
+                response
+            }
             (_, Some(replies)) => replies.finish(rest),
             (_, None) => rest,
         };
@@ -158,7 +160,7 @@ impl ReplicaMux {
                 && !pending.targets.contains(node)
                 && !self.peers.unreachable.contains(node)
         };
-        let holders = || self.remote_holders(pending.range).into_iter();
+        let holders = || self.remote_replica_nodes(pending.range).into_iter();
         let next = (leader.filter(is_candidate)).or_else(|| holders().find(is_candidate));
         let Some(next) = next.filter(|_| pending.targets.len() < MAX_ATTEMPTS) else {
             return out.push(pending.reply(Outcome::NotLeader(None)));
@@ -166,7 +168,8 @@ impl ReplicaMux {
         pending.tracker = self.track(pending.range);
         let clock = self.peers.clocks.get(&next);
         // A deadline needs the target's clock. The meta range is exempt: a joining node knows no peer's clock yet.
-        let awaits_clock = clock.is_none() && self.has_deadlines() && pending.range != META;
+        let awaits_clock =
+            clock.is_none() && self.supports_request_deadlines() && pending.range != META;
         if awaits_clock || (pending.has_piggybacked_reads && !self.can_resolve_locally(&pending)) {
             return out.push(pending.reply(Outcome::NotLeader(None)));
         }
@@ -177,7 +180,7 @@ impl ReplicaMux {
             pending.payloads.truncate(1);
         }
         let attempt_id = self.outbound.next_attempt_id;
-        self.outbound.next_attempt_id += self.outbound.stride;
+        self.outbound.next_attempt_id += self.outbound.attempt_id_stride;
         let message = self.message_for(&pending, attempt_id, deadline);
         self.outbox.add(next, message);
         pending.targets.push(next);
@@ -188,21 +191,21 @@ impl ReplicaMux {
     fn attempt_deadline_ms(&self, pending: &OutboundRequest) -> u64 {
         let timeout_ms =
             match pending.kind == RequestKind::Call || self.can_resolve_locally(pending) {
-                true => TIMEOUT_MS,
+                true => FORWARD_TIMEOUT_MS,
                 false => UNREACHABLE_TIMEOUT_MS,
             };
         // `peers.timeout_extension_ms` does not account for this request yet.
         let sizes = pending.payloads.iter().map(|payload| payload.len() as u64);
         let transfer_ms = self.options.transfer_ms(sizes.sum());
         let extension_ms = self.peers.timeout_extension_ms.max(transfer_ms);
-        (pending.since_ms + timeout_ms + extension_ms).min(pending.deadline_ms)
+        (pending.timeout_start_ms + timeout_ms + extension_ms).min(pending.deadline_ms)
     }
 
     /// Starts to track a request, if a local replica's log can reveal its outcome.
     fn track(&self, range: RangeId) -> Option<RequestTracker> {
         let replica = self.replicas.get(&range)?;
         // If acknowledged writes may be lost, so may a committed entry, and a replaced entry may still be committed.
-        let is_reliable = replica.configuration().writes_survive();
+        let is_reliable = replica.configuration().writes_survive_failover();
         // A replica that is being removed does not learn of new terms.
         let announced_term = self.peers.leaders.get(&range).map_or(0, |&(term, _)| term);
         let term = replica.term().max(announced_term);
@@ -270,8 +273,8 @@ impl ReplicaMux {
             && let Some(pending) = self.outbound.pending.get_mut(attempt_id)
         {
             let is_done = matches!(outcome, Outcome::Done { .. } | Outcome::Batch { .. });
-            if outcome.has_unknown() || (is_done && pending.has_piggybacked_reads) {
-                pending.early_response = Some(outcome);
+            if outcome.has_unknown_outcome() || (is_done && pending.has_piggybacked_reads) {
+                pending.deferred_response = Some(outcome);
                 return;
             }
         }
@@ -297,7 +300,7 @@ impl ReplicaMux {
         match (status, &mut pending.tracker) {
             // A script may run for as long as its time limit allows.
             (RequestStatus::InProgress, _) if pending.kind == RequestKind::Call => {
-                pending.since_ms = now.monotonic_ms;
+                pending.timeout_start_ms = now.monotonic_ms;
                 self.extend_deadline(attempt_id);
             }
             (RequestStatus::Ended { last }, Some(tracker)) => tracker.set_upper_bound(last),
@@ -333,32 +336,34 @@ impl ReplicaMux {
         let mut overdue = SortedMap::<(NodeId, RangeId, Option<Term>), Vec<RequestId>>::new();
         for (attempt_id, pending) in self.outbound.pending.iter_mut() {
             let term = pending.tracker.as_ref().map(RequestTracker::term);
-            let is_due = pending.last_inquiry_ms + INQUIRY_INTERVAL_MS <= now.monotonic_ms;
+            let is_due =
+                pending.last_status_query_ms + STATUS_QUERY_INTERVAL_MS <= now.monotonic_ms;
             let is_useful = term.is_some() || pending.kind == RequestKind::Call;
             if let Some(&to) = pending.targets.last().filter(|_| is_due && is_useful) {
-                pending.last_inquiry_ms = now.monotonic_ms;
+                pending.last_status_query_ms = now.monotonic_ms;
                 let requests = overdue.entry((to, pending.range, term)).or_default();
                 requests.push(attempt_id);
             }
         }
         for ((to, range, term), requests) in overdue {
-            let inquiry = Inquiry {
+            let inquiry = StatusQuery {
                 range,
                 term,
                 requests,
             };
-            self.outbox.add(to, PeerMessage::Inquiry(inquiry));
+            self.outbox.add(to, PeerMessage::StatusQuery(inquiry));
         }
     }
 
     /// Returns the outcome of a request if its response should no longer be awaited.
     fn final_outcome(&self, now: Now, pending: &OutboundRequest) -> Option<Outcome> {
-        if self.is_ruled_out(pending) || self.is_misdirected(pending) {
+        if self.provably_had_no_effect(pending) || self.is_misdirected(pending) {
             return Some(Outcome::NotLeader(None));
         }
-        if let Some(response) = &pending.early_response
+        if let Some(response) = &pending.deferred_response
             && (!self.can_resolve_locally(pending)
-                || (!response.has_unknown() && self.may_have_skipped(pending)))
+                || (!response.has_unknown_outcome()
+                    && self.snapshot_may_have_skipped_request(pending)))
         {
             // The local replica was removed, or may never apply the entry. The leader's response is final.
             return Some(Outcome::Unknown);
@@ -366,11 +371,12 @@ impl ReplicaMux {
         let is_unreachable = |node| self.peers.unreachable.contains(node);
         let timeout_ms = match pending.targets.last().is_some_and(is_unreachable) {
             true if !self.can_resolve_locally(pending) => UNREACHABLE_TIMEOUT_MS,
-            _ => TIMEOUT_MS + self.peers.timeout_extension_ms,
+            _ => FORWARD_TIMEOUT_MS + self.peers.timeout_extension_ms,
         };
         let cutoff_ms = self.pauses.expiry_cutoff_ms(now.monotonic_ms);
         let is_expired = pending.valid_until_ms <= now.monotonic_ms;
-        (is_expired && pending.since_ms + timeout_ms <= cutoff_ms).then_some(Outcome::Unknown)
+        (is_expired && pending.timeout_start_ms + timeout_ms <= cutoff_ms)
+            .then_some(Outcome::Unknown)
     }
 
     /// Whether a node other than the target leads the only term in which the request is valid. The target, chosen during
@@ -382,11 +388,11 @@ impl ReplicaMux {
         let is_other = |leader| pending.targets.last() != Some(&leader);
         replica.term() == tracker.term()
             && replica.leader().is_some_and(is_other)
-            && replica.configuration().writes_survive()
+            && replica.configuration().writes_survive_failover()
     }
 
     /// The latest time at which a leader may still append a pending forwarded request.
-    pub fn forwarded_until_ms(&self) -> u64 {
+    pub fn latest_forwarded_deadline_ms(&self) -> u64 {
         let all = self.outbound.pending.iter();
         let deadlines = all.map(|(_, pending)| pending.valid_until_ms);
         deadlines.max().unwrap_or(0)
@@ -394,7 +400,7 @@ impl ReplicaMux {
 
     /// Returns another node that should hold the range, as a redirection hint.
     pub(super) fn redirect_hint(&self, range: RangeId) -> Option<NodeId> {
-        self.remote_holders(range).first().copied()
+        self.remote_replica_nodes(range).first().copied()
     }
 
     pub(super) fn read(

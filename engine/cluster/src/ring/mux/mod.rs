@@ -34,8 +34,8 @@ use throttle::Throttle;
 pub use deadline::{Deadline, PeerClock};
 pub use interface::{MuxEffect, MuxInput, PeerView};
 pub use packet::{
-    ForwardedRead, ForwardedRequest, Inquiry, OldestWaiter, Packet, PageRequest, PeerMessage,
-    RequestKind, RequestStatus,
+    ForwardedRead, ForwardedRequest, OldestWaiter, Packet, PageRequest, PeerMessage, RequestKind,
+    RequestStatus, StatusQuery,
 };
 pub(crate) use pauses::{MAX_TICK_GAP_MS, PauseDetector};
 pub use reconcile::MoveProgress;
@@ -59,7 +59,7 @@ pub struct ReplicaMux {
     rng: Random,
     replicas: SortedMap<RangeId, Replica>,
     /// The single-replica ranges for which the driver bypasses Raft, each with the inputs deferred until that ends.
-    owned: SortedMap<RangeId, Vec<Input>>,
+    raft_bypassed: SortedMap<RangeId, Vec<Input>>,
     /// The last destroyed incarnation of each range's replica. Incarnations up to it must never be recreated.
     destroyed: SortedMap<RangeId, LogId>,
     outbound: OutboundRequests,
@@ -92,7 +92,7 @@ impl ReplicaMux {
             inbound: InboundRequests::default(),
             rng,
             replicas: SortedMap::new(),
-            owned: SortedMap::new(),
+            raft_bypassed: SortedMap::new(),
             destroyed: SortedMap::new(),
             outbox: PacketQueue::default(),
             reconciler: Reconciler::default(),
@@ -115,7 +115,7 @@ impl ReplicaMux {
     }
 
     /// Sets the random id of this process, by which the deadlines of forwarded requests refer to its monotonic clock.
-    pub fn set_token(&mut self, token: u64) {
+    pub fn set_process_token(&mut self, token: u64) {
         self.process.token = token;
     }
 
@@ -222,7 +222,7 @@ impl ReplicaMux {
             self.route_effects(range, effects, out);
         }
         self.dirty = dirty;
-        self.release_part_reads(out);
+        self.dispatch_snapshot_reads(out);
         let packets = self.outbox.take(self.id, self.map_version());
         out.extend(packets.map(MuxEffect::Packet));
     }
@@ -243,7 +243,7 @@ impl ReplicaMux {
 
     fn update_pacer(&mut self, now: Now) {
         let now_ms = now.monotonic_ms;
-        let write_times = self.replicas().filter_map(Replica::oldest_write_ms);
+        let write_times = self.replicas().filter_map(Replica::oldest_pending_write_ms);
         let wait_ms = write_times.min().map(|ms| now_ms.saturating_sub(ms));
         let is_moving = self.replicas().any(Replica::has_learners);
         let max_concurrent = self.map().map_or(0, |map| map.rebalancing.max_concurrent);
@@ -259,11 +259,11 @@ impl ReplicaMux {
     }
 
     fn step_range(&mut self, now: Now, range: RangeId, input: Input, out: &mut Vec<MuxEffect>) {
-        let Some(input) = self.defer_if_owned(range, input, out) else {
+        let Some(input) = self.defer_if_raft_bypassed(range, input, out) else {
             return;
         };
         if let Input::Applied { upto, replies } = &input {
-            self.complete_from_receipts(range, upto.index, replies, out);
+            self.complete_from_local_log(range, upto.index, replies, out);
         }
         if let Input::SnapshotRead { bytes, .. } = &input {
             self.throttle.charge(bytes.len());
@@ -276,7 +276,7 @@ impl ReplicaMux {
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.dirty.push(range);
-        } else if let Some(request) = super::replica::request_of(&input) {
+        } else if let Some(request) = super::replica::request_id_of(&input) {
             // The replica was removed after the driver had selected it. Without a reply, the request would time out.
             let outcome = Outcome::NotLeader(self.redirect_hint(range));
             effects.push(Effect::Reply { request, outcome });
@@ -303,7 +303,7 @@ impl ReplicaMux {
                     first,
                 }),
                 Effect::Apply(entries) => {
-                    self.scan_receipts(range, &entries, out);
+                    self.scan_forwarded_request_ids(range, &entries, out);
                     out.push(MuxEffect::Range(range, Effect::Apply(entries)));
                 }
                 Effect::Destroy => {
@@ -339,8 +339,10 @@ impl ReplicaMux {
                 }
                 PeerMessage::ExtendDeadline {
                     request, deadline, ..
-                } => self.handle_extension(packet.from, request, deadline),
-                PeerMessage::Inquiry(inquiry) => self.handle_inquiry(now, packet.from, inquiry),
+                } => self.handle_extend_deadline(packet.from, request, deadline),
+                PeerMessage::StatusQuery(inquiry) => {
+                    self.handle_status_query(now, packet.from, inquiry)
+                }
                 PeerMessage::Status { request, status } => self.handle_status(now, request, status),
                 PeerMessage::Map(map) => self.update_map(*map),
                 PeerMessage::MapGossip => self.handle_gossip(packet.from, packet.map_version),

@@ -64,7 +64,7 @@ impl ReplicaMux {
     }
 
     /// The other nodes to which the cluster map assigns a range.
-    pub(super) fn remote_holders(&self, range: RangeId) -> Vec<NodeId> {
+    pub(super) fn remote_replica_nodes(&self, range: RangeId) -> Vec<NodeId> {
         let holders = self.map().map(|map| map.target_placement(range).0);
         let holders = holders.iter().flat_map(|holders| holders.iter().copied());
         holders.filter(|&node| node != self.id).collect()

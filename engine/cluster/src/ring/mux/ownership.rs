@@ -10,24 +10,24 @@ use crate::ring::replica::{Ownership, Replica};
 
 impl ReplicaMux {
     /// Lets the driver bypass Raft and write a single-replica range's log itself, if possible.
-    pub fn grant(&mut self, now: Now, range: RangeId) -> Option<Ownership> {
-        if range == META || self.owned.contains_key(&range) {
+    pub fn grant_log_ownership(&mut self, now: Now, range: RangeId) -> Option<Ownership> {
+        if range == META || self.raft_bypassed.contains_key(&range) {
             return None;
         }
         let ownership = self.replicas.get_mut(&range)?.grant(now)?;
-        self.owned.insert(range, Vec::new());
+        self.raft_bypassed.insert(range, Vec::new());
         Some(ownership)
     }
 
     /// Ends the Raft bypass for a range, and processes its deferred inputs.
-    pub fn reclaim(
+    pub fn reclaim_log_ownership(
         &mut self,
         now: Now,
         range: RangeId,
         ownership: &Ownership,
         out: &mut Vec<MuxEffect>,
     ) {
-        let deferred = self.owned.remove(&range);
+        let deferred = self.raft_bypassed.remove(&range);
         if let Some(replica) = self.replicas.get_mut(&range) {
             replica.reclaim(ownership);
         }
@@ -37,19 +37,19 @@ impl ReplicaMux {
     }
 
     /// Whether the driver currently bypasses Raft for a range.
-    pub fn is_granted(&self, range: RangeId) -> bool {
-        self.owned.contains_key(&range)
+    pub fn is_raft_bypassed(&self, range: RangeId) -> bool {
+        self.raft_bypassed.contains_key(&range)
     }
 
     /// Returns the input if the replica can process it now. While the driver bypasses Raft for the range, other inputs are
     /// deferred or dropped.
-    pub(super) fn defer_if_owned(
+    pub(super) fn defer_if_raft_bypassed(
         &mut self,
         range: RangeId,
         input: Input,
         out: &mut Vec<MuxEffect>,
     ) -> Option<Input> {
-        let Some(deferred) = self.owned.get_mut(&range) else {
+        let Some(deferred) = self.raft_bypassed.get_mut(&range) else {
             return Some(input);
         };
         match input {

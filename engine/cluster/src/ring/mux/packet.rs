@@ -76,8 +76,8 @@ pub enum PeerMessage {
         term: Option<Term>,
     },
     /// Queries the status of requests that have had no response.
-    Inquiry(Inquiry),
-    /// The response to an `Inquiry`: the status of one request.
+    StatusQuery(StatusQuery),
+    /// The response to an `StatusQuery`: the status of one request.
     Status {
         /// The id that the requesting node assigned.
         request: RequestId,
@@ -203,7 +203,7 @@ pub enum RequestKind {
 
 /// A query for the status of forwarded requests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Inquiry {
+pub struct StatusQuery {
     /// The range that the requests were sent to.
     pub range: RangeId,
     /// The term in which the requests are valid.

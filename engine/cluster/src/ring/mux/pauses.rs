@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_pass_although_every_tick_is_late() {
+    fn deadlines_expire_despite_repeated_pauses() {
         assert_eq!(cutoffs_at_ticks([1, 60_000, 120_000]), [1, 1, 60_000]);
     }
 

@@ -34,10 +34,10 @@ pub(super) struct RequestTracker {
 
 /// The progress of the search for this node's request ids (receipts) in each range's committed entries.
 #[derive(Debug, Default)]
-pub(super) struct Receipts(SortedMap<RangeId, ReceiptScan>);
+pub(super) struct RequestIdScans(SortedMap<RangeId, RequestIdScan>);
 
 #[derive(Debug, Default)]
-struct ReceiptScan {
+struct RequestIdScan {
     /// The entries in `(after, last]` have been scanned. A snapshot leaves a gap, and restarts the interval.
     after: Index,
     last: Index,
@@ -69,7 +69,7 @@ impl RequestTracker {
 
 impl ReplicaMux {
     /// Scans entries that are about to be applied for the ids (receipts) of requests that this node forwarded.
-    pub(super) fn scan_receipts(
+    pub(super) fn scan_forwarded_request_ids(
         &mut self,
         range: RangeId,
         entries: &[Arc<Entry>],
@@ -78,7 +78,7 @@ impl ReplicaMux {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
-        let scan = self.outbound.receipts.0.entry(range).or_default();
+        let scan = self.outbound.request_id_scans.0.entry(range).or_default();
         if first.index != scan.last + 1 {
             scan.after = first.index - 1;
             scan.found.clear();
@@ -122,14 +122,14 @@ impl ReplicaMux {
     }
 
     /// Replies to the requests whose entries were just applied, unless the leader has already responded.
-    pub(super) fn complete_from_receipts(
+    pub(super) fn complete_from_local_log(
         &mut self,
         range: RangeId,
         upto: Index,
         replies: &[(Index, Reply)],
         out: &mut Vec<MuxEffect>,
     ) {
-        while let Some(scan) = self.outbound.receipts.0.get_mut(&range)
+        while let Some(scan) = self.outbound.request_id_scans.0.get_mut(&range)
             && let Some((id, ..)) = scan.found.front()
             && id.index <= upto
             && let Some((entry_id, attempt_id, result)) = scan.found.pop_front()
@@ -163,7 +163,8 @@ impl ReplicaMux {
         let replica = (self.replicas.get(&pending.range)).filter(|_| pending.tracker.is_some());
         replica.is_some_and(|replica| {
             let configuration = replica.configuration();
-            configuration.writes_survive() && configuration.commit_implies_ack(pending.min_replicas)
+            configuration.writes_survive_failover()
+                && configuration.commit_implies_ack(pending.min_replicas)
         })
     }
 
@@ -171,14 +172,14 @@ impl ReplicaMux {
     fn tracking_state<'a>(
         &'a self,
         pending: &'a OutboundRequest,
-    ) -> Option<(&'a RequestTracker, &'a Replica, &'a ReceiptScan)> {
-        let scan = self.outbound.receipts.0.get(&pending.range)?;
+    ) -> Option<(&'a RequestTracker, &'a Replica, &'a RequestIdScan)> {
+        let scan = self.outbound.request_id_scans.0.get(&pending.range)?;
         let replica = self.replicas.get(&pending.range)?;
         Some((pending.tracker.as_ref()?, replica, scan))
     }
 
     /// Whether a snapshot has skipped entries that could belong to the request.
-    pub(super) fn may_have_skipped(&self, pending: &OutboundRequest) -> bool {
+    pub(super) fn snapshot_may_have_skipped_request(&self, pending: &OutboundRequest) -> bool {
         let Some((tracker, replica, scan)) = self.tracking_state(pending) else {
             return false;
         };
@@ -187,7 +188,7 @@ impl ReplicaMux {
 
     /// Whether the replica has applied every entry that could belong to the request, which proves that its writes without a
     /// reply had no effect.
-    pub(super) fn is_ruled_out(&self, pending: &OutboundRequest) -> bool {
+    pub(super) fn provably_had_no_effect(&self, pending: &OutboundRequest) -> bool {
         let Some((tracker, replica, scan)) = self.tracking_state(pending) else {
             return false;
         };
@@ -196,6 +197,6 @@ impl ReplicaMux {
         let is_past = applied.term > tracker.term || applied.index >= tracker.last;
         let next = tracker.replies.as_ref().map(BatchReplies::next);
         let has_replies = tracker.committed.is_none_or(|last| next > Some(last));
-        has_replies && has_seen_all && is_past && replica.configuration().writes_survive()
+        has_replies && has_seen_all && is_past && replica.configuration().writes_survive_failover()
     }
 }

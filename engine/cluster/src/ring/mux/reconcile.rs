@@ -31,7 +31,7 @@ pub(super) struct Reconciler {
     pub(super) map_received_ms: Option<u64>,
     pub(super) next_probe_ms: u64,
     /// The seed nodes to gossip with until a map is received.
-    contacts: Vec<NodeId>,
+    seed_nodes: Vec<NodeId>,
     /// The encoded proposal that bootstraps the cluster.
     bootstrap_proposal: Option<Bytes>,
     /// The newest map version that each node has reported or been sent.
@@ -71,7 +71,7 @@ impl ReplicaMux {
     }
 
     /// Whether every member reports its clock, and honours deadlines.
-    pub(super) fn has_deadlines(&self) -> bool {
+    pub(super) fn supports_request_deadlines(&self) -> bool {
         self.map().is_some_and(|map| map.semantics >= SEMANTICS_0_3)
     }
 
@@ -91,8 +91,8 @@ impl ReplicaMux {
     }
 
     /// Sets the seed nodes of the cluster to join. One reachable node is enough.
-    pub fn set_contacts(&mut self, contacts: Vec<NodeId>) {
-        self.reconciler.contacts = contacts;
+    pub fn set_seed_nodes(&mut self, seed_nodes: Vec<NodeId>) {
+        self.reconciler.seed_nodes = seed_nodes;
     }
 
     /// Bootstraps a cluster with `map` once this node leads the meta range, unless another map is received first.
@@ -132,7 +132,7 @@ impl ReplicaMux {
             self.reconciler.next_reconcile_ms = now.monotonic_ms + RECONCILE_INTERVAL_MS;
             self.propose_bootstrap(now, out);
             for (range, change) in self.next_changes() {
-                let input = match self.successor(range, &change) {
+                let input = match self.leadership_transfer_target(range, &change) {
                     Some(to) => Input::Handover { to: Some(to) },
                     None => {
                         let request = self.next_internal_request();
@@ -145,7 +145,7 @@ impl ReplicaMux {
     }
 
     /// Returns the node to transfer leadership to before a change that removes this node from the voters.
-    fn successor(&self, range: RangeId, change: &ConfigChange) -> Option<NodeId> {
+    fn leadership_transfer_target(&self, range: RangeId, change: &ConfigChange) -> Option<NodeId> {
         let ConfigChange::Voters { nodes, .. } = change else {
             return None;
         };
@@ -188,7 +188,7 @@ impl ReplicaMux {
     fn gossip(&mut self) {
         let nodes = match &self.reconciler.map {
             Some(map) => map.members.keys().copied().collect(),
-            None => self.reconciler.contacts.clone(),
+            None => self.reconciler.seed_nodes.clone(),
         };
         let peers = nodes.into_iter().filter(|&node| node != self.id);
         let peers: Vec<NodeId> = peers.collect();
@@ -222,7 +222,7 @@ impl ReplicaMux {
                 matches!(&change, Some(ConfigChange::Learners { add, .. }) if !add.is_empty());
             // A range that was never written is exempt: the limits protect clients from the cost of copying data, and must
             // not delay a new cluster.
-            let starts_move = adds_learner && !replica.has_no_writes();
+            let starts_move = adds_learner && !replica.was_never_written();
             // A learner on a dead node never catches up, and must not block the creation of another.
             if starts_move && available == 0 && !is_moving(map, replica) {
                 continue;

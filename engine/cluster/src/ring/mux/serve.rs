@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::deadline::Deadline;
-use super::packet::{Inquiry, PeerMessage, RequestKind, RequestStatus};
+use super::packet::{PeerMessage, RequestKind, RequestStatus, StatusQuery};
 use super::{MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now, Outcome};
 use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
@@ -70,7 +70,7 @@ const DEDUP_TTL_MS: u64 = 600_000;
 #[derive(Debug, Default)]
 struct DedupWindow {
     ids: Queue<()>,
-    in_order: VecDeque<RequestId>,
+    insertion_order: VecDeque<RequestId>,
     last_seen_ms: u64,
 }
 
@@ -80,9 +80,9 @@ impl DedupWindow {
         let is_new = self.ids.get(id).is_none();
         if is_new {
             self.ids.insert(id, ());
-            self.in_order.push_back(id);
-            if self.in_order.len() > MAX_DEDUP_IDS
-                && let Some(oldest) = self.in_order.pop_front()
+            self.insertion_order.push_back(id);
+            if self.insertion_order.len() > MAX_DEDUP_IDS
+                && let Some(oldest) = self.insertion_order.pop_front()
             {
                 self.ids.remove(oldest);
             }
@@ -185,7 +185,12 @@ impl ReplicaMux {
         inbound.map_or(0, |inbound| inbound.deadline_ms)
     }
 
-    pub(super) fn handle_extension(&mut self, from: NodeId, id: RequestId, deadline: Deadline) {
+    pub(super) fn handle_extend_deadline(
+        &mut self,
+        from: NodeId,
+        id: RequestId,
+        deadline: Deadline,
+    ) {
         let deadline_ms = deadline.for_process(self.process.token);
         for (_, inbound) in self.inbound.in_progress.iter_mut() {
             if (inbound.origin, inbound.remote_id) == (from, id) {
@@ -195,7 +200,7 @@ impl ReplicaMux {
     }
 
     /// Reports the status of overdue requests. If one is not in progress, the request or its response was lost.
-    pub(super) fn handle_inquiry(&mut self, now: Now, from: NodeId, inquiry: Inquiry) {
+    pub(super) fn handle_status_query(&mut self, now: Now, from: NodeId, inquiry: StatusQuery) {
         let all = self.inbound.in_progress.iter().map(|(_, inbound)| inbound);
         let from_peer = all.filter(|inbound| inbound.origin == from);
         let in_progress: SortedSet<_> = from_peer.map(|inbound| inbound.remote_id).collect();

@@ -86,7 +86,7 @@ impl ReplicaMux {
     }
 
     /// Emits queued reads of snapshot parts while the rate limit allows.
-    pub(super) fn release_part_reads(&mut self, out: &mut Vec<MuxEffect>) {
+    pub(super) fn dispatch_snapshot_reads(&mut self, out: &mut Vec<MuxEffect>) {
         let settings = self.map().map(|map| map.rebalancing);
         let may_send = |tokens: i64| settings.is_none_or(|settings| tokens > 0 && !settings.paused);
         while may_send(self.throttle.tokens)

@@ -3,14 +3,14 @@
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, IdealShare};
-use super::{OldRow, Roster};
+use super::{EligibleMembers, OldRow};
 use trilith_store::sorted::sort_cold_by_key;
 
 /// Returns the leader of each range, chosen from its row in `rows`.
-pub(super) fn assign(roster: &Roster, old: &[OldRow], rows: &[Vec<usize>]) -> Vec<usize> {
+pub(super) fn assign(roster: &EligibleMembers, old: &[OldRow], rows: &[Vec<usize>]) -> Vec<usize> {
     let mut plan = Plan::new(roster, old, rows);
-    plan.shed_surplus();
-    let is_complete = (1..=roster.len() as i32).any(|limit| plan.fill(limit));
+    plan.drop_surplus_leaderships();
+    let is_complete = (1..=roster.len() as i32).any(|limit| plan.assign_missing(limit));
     debug_assert!(is_complete);
     let leaders = plan.leaders.iter().zip(rows);
     leaders
@@ -19,7 +19,7 @@ pub(super) fn assign(roster: &Roster, old: &[OldRow], rows: &[Vec<usize>]) -> Ve
 }
 
 struct Plan<'a> {
-    roster: &'a Roster,
+    roster: &'a EligibleMembers,
     old: &'a [OldRow],
     rows: &'a [Vec<usize>],
     ideals: Vec<IdealShare>,
@@ -32,7 +32,7 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(roster: &'a Roster, old: &'a [OldRow], rows: &'a [Vec<usize>]) -> Self {
+    fn new(roster: &'a EligibleMembers, old: &'a [OldRow], rows: &'a [Vec<usize>]) -> Self {
         let still_holds =
             |(old, row): (&OldRow, &Vec<usize>)| old.leader.filter(|leader| row.contains(leader));
         let leaders: Vec<Option<usize>> = old.iter().zip(rows).map(still_holds).collect();
@@ -83,7 +83,7 @@ impl<'a> Plan<'a> {
 
     /// Removes leaderships from members above their share, first those that another replica's node has the capacity to
     /// take.
-    fn shed_surplus(&mut self) {
+    fn drop_surplus_leaderships(&mut self) {
         for member in 0..self.roster.len() {
             if self.led[member].len() <= self.shares[member] {
                 continue;
@@ -109,7 +109,7 @@ impl<'a> Plan<'a> {
 
     /// Finds leaders for ranges that have none, by augmenting paths that change at most `limit` leaders. Returns whether
     /// every range has one.
-    fn fill(&mut self, limit: i32) -> bool {
+    fn assign_missing(&mut self, limit: i32) -> bool {
         for range in 0..self.rows.len() {
             if self.leaders[range].is_some() {
                 continue;

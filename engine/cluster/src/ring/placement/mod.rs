@@ -79,7 +79,7 @@ pub struct Member {
 /// ```
 #[must_use]
 pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
-    let roster = Roster::new(members);
+    let roster = EligibleMembers::new(members);
     if roster.ids.is_empty() {
         return old.clone();
     }
@@ -94,7 +94,7 @@ pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
 
 /// The members that can hold replicas, in order of id. Within this module, members and zones are identified by their
 /// indexes here, and a row is the list of members that hold a range.
-struct Roster {
+struct EligibleMembers {
     ids: Vec<NodeId>,
     weights: Vec<u32>,
     /// The zone of each member.
@@ -103,7 +103,7 @@ struct Roster {
     by_zone: Vec<Vec<usize>>,
 }
 
-impl Roster {
+impl EligibleMembers {
     fn new(members: &[Member]) -> Self {
         let is_eligible = |member: &&Member| member.state == State::Active && member.weight > 0;
         let mut members: Vec<&Member> = members.iter().filter(is_eligible).collect();

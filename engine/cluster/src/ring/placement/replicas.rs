@@ -3,22 +3,26 @@
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, ReplicaShares};
-use super::{OldRow, Roster};
+use super::{EligibleMembers, OldRow};
 use trilith_store::sorted::sort_cold_by_key;
 
 /// Returns the `replica_count` members that hold each range, in no particular order.
-pub(super) fn assign(roster: &Roster, old: &[OldRow], replica_count: usize) -> Vec<Vec<usize>> {
+pub(super) fn assign(
+    roster: &EligibleMembers,
+    old: &[OldRow],
+    replica_count: usize,
+) -> Vec<Vec<usize>> {
     let mut plan = Plan::new(roster, old, replica_count);
-    plan.shed_by_range();
-    plan.shed_by_member();
+    plan.drop_range_surplus();
+    plan.drop_member_surplus();
     // A path gives each member at most one replica, so its cost is at most the number of members.
-    let is_complete = (0..=roster.len() as i32).any(|limit| plan.fill(limit));
+    let is_complete = (0..=roster.len() as i32).any(|limit| plan.assign_missing(limit));
     debug_assert!(is_complete);
     plan.rows
 }
 
 struct Plan<'a> {
-    roster: &'a Roster,
+    roster: &'a EligibleMembers,
     old: &'a [OldRow],
     replica_count: usize,
     shares: ReplicaShares,
@@ -30,7 +34,7 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(roster: &'a Roster, old: &'a [OldRow], replica_count: usize) -> Self {
+    fn new(roster: &'a EligibleMembers, old: &'a [OldRow], replica_count: usize) -> Self {
         let shares = shares::replica_shares(roster, old, replica_count);
         let rows: Vec<Vec<usize>> = old.iter().map(|row| row.holders.clone()).collect();
         let mut member_ranges = vec![Vec::new(); roster.len()];
@@ -89,7 +93,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Drops each range's surplus replicas, in total or in one zone.
-    fn shed_by_range(&mut self) {
+    fn drop_range_surplus(&mut self) {
         for range in 0..self.rows.len() {
             while let Some(member) = self.surplus_holder(range) {
                 self.remove(range, member);
@@ -119,7 +123,7 @@ impl<'a> Plan<'a> {
     /// A member that also leads too many ranges drops some of those, so that the new holder can take over leadership too;
     /// otherwise it keeps the ranges that it leads. Within each group it drops the ranges with the most remaining replicas,
     /// so that no range needs several new replicas at once.
-    fn shed_by_member(&mut self) {
+    fn drop_member_surplus(&mut self) {
         for member in 0..self.roster.len() {
             let share = self.shares.members[member];
             let surplus = self.member_ranges[member].len().saturating_sub(share);
@@ -150,7 +154,7 @@ impl<'a> Plan<'a> {
 
     /// Places missing replicas by augmenting paths that cost at most `limit` moves: first those that a specific zone needs,
     /// then the rest. Returns whether all are placed.
-    fn fill(&mut self, limit: i32) -> bool {
+    fn assign_missing(&mut self, limit: i32) -> bool {
         let mut dead_ends = DeadEnds::default();
         for range in 0..self.rows.len() {
             for at in 0..self.required_zones.len() {

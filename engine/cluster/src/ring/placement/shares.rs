@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use super::{OldRow, Roster};
+use super::{EligibleMembers, OldRow};
 use trilith_store::sorted::sort_short;
 
 /// An exact share, before it is rounded down or up.
@@ -51,7 +51,7 @@ pub(super) fn apportion(total: usize, ideals: &[IdealShare]) -> Vec<usize> {
 /// exactly one of each, and the other members share the remainder.
 struct Weights<'a> {
     all: &'a [u32],
-    is_full: Vec<bool>,
+    holds_every_range: Vec<bool>,
     /// The replicas per range that the members which are not full share, and their total weight (never 0).
     rest_replicas: u128,
     rest_weight: u128,
@@ -59,7 +59,7 @@ struct Weights<'a> {
 
 impl<'a> Weights<'a> {
     fn new(all: &'a [u32], replica_count: usize) -> Self {
-        let mut is_full = vec![false; all.len()];
+        let mut holds_every_range = vec![false; all.len()];
         let mut rest_replicas = replica_count as u128;
         let mut rest_weight: u128 = all.iter().copied().map(u128::from).sum();
         let mut heaviest_first: Vec<usize> = (0..all.len()).collect();
@@ -69,13 +69,13 @@ impl<'a> Weights<'a> {
             if rest_replicas * weight < rest_weight || rest_replicas == 0 {
                 break;
             }
-            is_full[member] = true;
+            holds_every_range[member] = true;
             rest_replicas -= 1;
             rest_weight -= weight;
         }
         Self {
             all,
-            is_full,
+            holds_every_range,
             rest_replicas,
             rest_weight: rest_weight.max(1),
         }
@@ -83,8 +83,12 @@ impl<'a> Weights<'a> {
 
     /// The ideal total number of replicas of `members`.
     fn ideal_replicas(&self, members: &[usize], ranges: usize, current: usize) -> IdealShare {
-        let full = members.iter().filter(|&&member| self.is_full[member]);
-        let others = members.iter().filter(|&&member| !self.is_full[member]);
+        let full = members
+            .iter()
+            .filter(|&&member| self.holds_every_range[member]);
+        let others = members
+            .iter()
+            .filter(|&&member| !self.holds_every_range[member]);
         let weight: u128 = others.map(|&member| u128::from(self.all[member])).sum();
         let numerator = ranges as u128 * self.rest_replicas * weight;
         IdealShare::new(full.count() * ranges, numerator, self.rest_weight, current)
@@ -102,7 +106,7 @@ pub(super) struct ReplicaShares {
 /// Divides replicas among zones, and those of each zone among its members. A zone's replicas are spread evenly over the
 /// ranges, so that each range is in as many zones as possible.
 pub(super) fn replica_shares(
-    roster: &Roster,
+    roster: &EligibleMembers,
     old: &[OldRow],
     replica_count: usize,
 ) -> ReplicaShares {
@@ -136,7 +140,7 @@ pub(super) fn replica_shares(
 /// Returns the ideal number of ranges that each member leads: by weight if it has a replica of every range, and otherwise
 /// in proportion to its replicas.
 pub(super) fn leader_shares(
-    roster: &Roster,
+    roster: &EligibleMembers,
     rows: &[Vec<usize>],
     led_counts: &[usize],
 ) -> Vec<IdealShare> {
@@ -150,7 +154,7 @@ pub(super) fn leader_shares(
     }
     (0..roster.len())
         .map(|member| {
-            let numerator = if weights.is_full[member] {
+            let numerator = if weights.holds_every_range[member] {
                 ranges * u128::from(roster.weights[member]) * weights.rest_replicas.max(1)
             } else {
                 replica_counts[member] * weights.rest_weight

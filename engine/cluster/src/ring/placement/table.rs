@@ -35,7 +35,7 @@ impl Table {
     }
 
     /// Returns a table in which `node` is the preferred leader of every range that it holds.
-    pub(crate) fn led_by(&self, node: NodeId) -> Self {
+    pub(crate) fn with_preferred_leader(&self, node: NodeId) -> Self {
         let mut rows = self.rows.clone();
         for row in &mut rows {
             if let Some(index) = row.iter().position(|&holder| holder == node) {
@@ -46,7 +46,7 @@ impl Table {
     }
 
     /// Returns a table in which `new`, which must hold no replicas, replaces `old`.
-    pub(crate) fn substituted(&self, old: NodeId, new: NodeId) -> Self {
+    pub(crate) fn with_node_replaced(&self, old: NodeId, new: NodeId) -> Self {
         let mut rows = self.rows.clone();
         for holder in rows.iter_mut().flatten().filter(|holder| **holder == old) {
             *holder = new;

@@ -107,7 +107,7 @@ fn loads_differ_by_at_most_one_for_1_to_200_nodes() {
 }
 
 #[test]
-fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_ranges() {
+fn max_load_is_within_three_percent_of_the_mean_at_8192_ranges() {
     let mut table = single_node_table(8192);
     for nodes in [3, 4, 5, 7, 10, 16, 29, 60, 120, 200] {
         table = place(&table, &cluster(nodes, 3), 3);

@@ -13,8 +13,8 @@ const MAX_SEARCHED_ENTRIES: Index = 64;
 
 impl Replica {
     /// The time at which this leader's oldest pending write was proposed.
-    pub fn oldest_write_ms(&self) -> Option<u64> {
-        self.leadership()?.writes.oldest_ms()
+    pub fn oldest_pending_write_ms(&self) -> Option<u64> {
+        self.leadership()?.writes.oldest_proposed_ms()
     }
 
     /// Whether this is the leader, and the range has learners.
@@ -23,7 +23,7 @@ impl Replica {
     }
 
     /// Whether nothing was ever written to the range, so that a new replica costs only a few no-op entries.
-    pub fn has_no_writes(&self) -> bool {
+    pub fn was_never_written(&self) -> bool {
         let has_no_command =
             |index| matches!(self.log.entry(index), Some(entry) if !entry.is_command());
         let last = self.log.last().index;
@@ -60,12 +60,12 @@ impl Replica {
         if self.is_leader() {
             return Some(self.me.node);
         }
-        self.following.leader()
+        self.follower_state.leader()
     }
 
     /// Whether strong reads need no quorum check: this leader is the sole voter, and has applied the first entry of its
     /// term.
-    pub fn may_read_unconfirmed(&self) -> bool {
+    pub fn can_read_without_quorum_check(&self) -> bool {
         let has_applied_term_start = self.is_leader() && self.applied.index >= self.term_start();
         has_applied_term_start
             && self.is_sole_voter()
@@ -75,7 +75,7 @@ impl Replica {
 
     /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may include acknowledged
     /// writes.
-    pub fn is_taking_over(&self) -> bool {
+    pub fn is_applying_previous_terms(&self) -> bool {
         self.is_leader() && !self.is_terminated && self.applied.index + 1 < self.term_start()
     }
 

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_count_once_their_append_is_durable() {
+    fn stored_index_advances_when_an_append_is_durable() {
         let mut appends = AppendTracker::new(0);
         let first = appends.begin(3, 0);
         let second = appends.begin(5, 7);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_entries_do_not_count_when_their_append_completes() {
+    fn stored_index_excludes_entries_truncated_during_their_append() {
         let mut appends = AppendTracker::new(0);
         let first = appends.begin(5, 0);
         appends.truncate(4);

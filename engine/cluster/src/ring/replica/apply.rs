@@ -12,7 +12,7 @@ use trilith_redis::command::Reply;
 impl Replica {
     /// Emits the entries that are committed and locally durable, for the driver to apply.
     pub(super) fn apply(&mut self) {
-        let upto = self.commit.min(self.own_stored());
+        let upto = self.commit.min(self.local_durable_index());
         if upto <= self.applying || self.state.has_diverged {
             return;
         }
@@ -68,13 +68,13 @@ impl Replica {
         let mut upto = self.applied.index;
         if self.is_leader() {
             // Retain entries that a failover could still lose, so that they can be reported (rule 10).
-            upto = upto.min(self.safe_index());
+            upto = upto.min(self.failover_safe_index());
         }
-        if self.log.bytes() <= self.options.uncommitted_bytes {
-            upto = upto.min(self.at_risk_from.saturating_sub(1));
+        if self.log.bytes() <= self.options.max_uncommitted_bytes {
+            upto = upto.min(self.first_at_risk_index.saturating_sub(1));
         }
         // Keep the entries that a snapshot's recipient needs next. Above this size, they are read from the WAL instead.
-        if self.log.bytes() <= self.options.unapplied_bytes {
+        if self.log.bytes() <= self.options.max_unapplied_bytes {
             upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }
         self.log.shrink(self.options.retained_bytes, upto);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use super::Replica;
 use super::leadership::{FollowerProgress, ReplicationMode};
-use super::snapshots::TIMEOUT_HEARTBEATS;
+use super::snapshots::SNAPSHOT_TIMEOUT_HEARTBEATS;
 use crate::ring::effect::{Effect, LogRequest};
 use crate::ring::ids::{Index, LogId, NodeId};
 use trilith_store::ranges::LoggedEntries;
@@ -63,7 +63,7 @@ impl Replica {
                 from: follower.next,
                 upto,
                 max_bytes,
-                is_required: follower.is_catching_up,
+                ignores_scan_limit: follower.is_catching_up,
             };
             self.out.push(Effect::ReadLog(request));
         }
@@ -74,7 +74,11 @@ impl Replica {
         let is_current_term = request.term == self.state.term;
         let follower = self.follower_mut(node).filter(|_| is_current_term);
         let read = follower.and_then(|peer| peer.pending_log_read.take_if(|index| *index == from));
-        if read.is_none() || self.next_message(node).is_none_or(|(next, _)| next != from) {
+        if read.is_none()
+            || self
+                .next_append_bounds(node)
+                .is_none_or(|(next, _)| next != from)
+        {
             return;
         }
         let Some(found) = found else {
@@ -84,7 +88,7 @@ impl Replica {
             term: found.term_before,
             index: from - 1,
         };
-        self.send_next(node, before, found.entries);
+        self.send_next_append(node, before, found.entries);
     }
 
     /// The index up to which the log can be trimmed without affecting a follower that is receiving a snapshot, or catching
@@ -98,8 +102,9 @@ impl Replica {
     }
 
     /// Whether the store must retain the WAL, because a follower needs the entries that follow its snapshot.
-    pub fn needs_log(&self) -> bool {
-        let timeout_ms = u64::from(TIMEOUT_HEARTBEATS) * self.options.heartbeat_ms;
+    pub fn needs_wal_retention(&self) -> bool {
+        let timeout_ms =
+            u64::from(SNAPSHOT_TIMEOUT_HEARTBEATS) * self.options.heartbeat_interval_ms;
         let since_ms = self.now.monotonic_ms.saturating_sub(timeout_ms);
         self.followers().any(|follower| {
             let is_behind = follower.is_catching_up && follower.stored < self.log.base().index;

@@ -39,7 +39,7 @@ impl Replica {
     /// Returns the configuration to append for a change; `None` if the change is a no-op.
     fn plan_change(&self, change: ConfigChange) -> Result<Option<Configuration>, Outcome> {
         let Role::Leader(leadership) = &self.role else {
-            return Err(Outcome::NotLeader(self.following.leader()));
+            return Err(Outcome::NotLeader(self.follower_state.leader()));
         };
         // A change cancels a leadership transfer whose target has not been asked to campaign yet. The transfer may be
         // waiting for a write that needs a dead replica, which this change may replace.
@@ -49,7 +49,7 @@ impl Replica {
             || leadership.removed_since_ms.is_some()
             || self.is_read_only
             || self.log.configuration().is_joint()
-            || self.log.config_index() > self.safe_index()
+            || self.log.config_index() > self.failover_safe_index()
             || self.commit < leadership.term_start;
         if busy {
             return Err(Outcome::Rejected(Rejection::ChangeInProgress));
@@ -142,7 +142,7 @@ impl Replica {
     /// started the change.
     pub(super) fn advance_change(&mut self) {
         let at = self.log.config_index();
-        if at > self.safe_index() || self.commit < self.term_start() {
+        if at > self.failover_safe_index() || self.commit < self.term_start() {
             return;
         }
         let configuration = self.log.configuration().clone();
@@ -168,12 +168,12 @@ impl Replica {
     pub(super) fn leave_when_drained(&mut self) {
         let configuration = self.log.configuration();
         let is_removed = configuration.member(self.me.node) != Some(self.me);
-        let is_committed = self.log.config_index() <= self.safe_index();
+        let is_committed = self.log.config_index() <= self.failover_safe_index();
         if !is_removed || !is_committed || self.commit < self.term_start() {
             return;
         }
         let now_ms = self.now.monotonic_ms;
-        let timeout_ms = MAX_DRAIN_ELECTION_TIMEOUTS * self.options.election_ms;
+        let timeout_ms = MAX_DRAIN_ELECTION_TIMEOUTS * self.options.election_timeout_ms;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
@@ -185,27 +185,27 @@ impl Replica {
     }
 
     /// Identifies the current configuration if no failover can undo it: its index (0 for the initial one), with the term of
-    /// the entry at `safe_index`. Later configurations compare greater. `None` if it may still be overwritten, or if this
+    /// the entry at `failover_safe_index`. Later configurations compare greater. `None` if it may still be overwritten, or if this
     /// replica is new and has no configuration yet.
-    pub(super) fn safe_configuration(&self) -> Option<LogId> {
-        let (safe_index, index) = (self.safe_index(), self.log.config_index());
-        let term = self.log.term_at(safe_index)?;
+    pub(super) fn failover_safe_configuration_id(&self) -> Option<LogId> {
+        let (failover_safe_index, index) = (self.failover_safe_index(), self.log.config_index());
+        let term = self.log.term_at(failover_safe_index)?;
         let is_known = !self.log.configuration().voters.members.is_empty();
-        (is_known && index <= safe_index).then_some(LogId { term, index })
+        (is_known && index <= failover_safe_index).then_some(LogId { term, index })
     }
 
     /// The index up to which every future leader has all entries. This is the commit index if acknowledged writes survive
     /// a failover (W + E > N); otherwise only the leader can compute it.
-    pub(super) fn safe_index(&self) -> Index {
-        if self.log.configuration().writes_survive() {
+    pub(super) fn failover_safe_index(&self) -> Index {
+        if self.log.configuration().writes_survive_failover() {
             return self.commit;
         }
         let Role::Leader(leadership) = &self.role else {
             return 0;
         };
-        let own = self.own_stored();
-        let stored = |member: Member| self.stored_by(leadership, member, own);
-        let secured = self.log.configuration().safe_index(stored);
+        let own = self.local_durable_index();
+        let stored = |member: Member| self.durable_index_of(leadership, member, own);
+        let secured = self.log.configuration().failover_safe_index(stored);
         secured.min(self.commit)
     }
 
@@ -253,7 +253,7 @@ impl Replica {
 
     /// Sends removal notices to the members that a committed change has removed.
     pub(super) fn notify_removed_members(&mut self) {
-        let Some(at) = self.safe_configuration() else {
+        let Some(at) = self.failover_safe_configuration_id() else {
             return;
         };
         if self.log.configuration().is_joint() {

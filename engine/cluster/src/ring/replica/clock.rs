@@ -16,7 +16,7 @@ use trilith_redis::command::{clock_step_back_payload, is_clock_step_back};
 /// catch up.
 pub(super) const MAX_CLOCK_SKEW_MS: u64 = 500;
 /// The maximum lag of the range's clock behind agreeing wall clocks that rounding and report delays can cause.
-const MAX_LAG_MS: u64 = 5;
+const MAX_CLOCK_LAG_MS: u64 = 5;
 
 /// A clock's time, paired with the local monotonic time at which it was read.
 #[derive(Clone, Copy, Debug)]
@@ -71,19 +71,19 @@ impl Replica {
         if self.has_mutation(Mutation::TrustWallClock) {
             return self.now.wall_ms;
         }
-        let time_ms = self.own_clock().map_or(0, |clock| clock.at(self.now));
+        let time_ms = self.leader_clock().map_or(0, |clock| clock.at(self.now));
         time_ms.max(self.log.last_time_ms())
     }
 
     /// The clock that this replica maintains as leader; `None` until it has been initialised from the voters' clocks.
-    pub(super) fn own_clock(&self) -> Option<ClockReading> {
-        let is_set = matches!(&self.role, Role::Leader(leader) if leader.has_set_clock);
+    pub(super) fn leader_clock(&self) -> Option<ClockReading> {
+        let is_set = matches!(&self.role, Role::Leader(leader) if leader.is_clock_initialized);
         self.clock.filter(|_| is_set)
     }
 
     /// On a leader, advances the range's clock to `now`.
     pub(super) fn advance_clock(&mut self, now: Now) {
-        let Some(clock) = self.own_clock() else {
+        let Some(clock) = self.leader_clock() else {
             return;
         };
         let before_ms = clock.time_ms.max(self.log.last_time_ms());
@@ -95,7 +95,7 @@ impl Replica {
             time_ms = time_ms.min(voters.latest_ms).max(voters.earliest_ms);
             // Catch up with a wall clock that is slightly ahead. Otherwise a key that is set to expire ten seconds from the
             // wall clock's time has a TTL of 10,001 ms.
-            if now.wall_ms <= time_ms.saturating_add(MAX_LAG_MS) {
+            if now.wall_ms <= time_ms.saturating_add(MAX_CLOCK_LAG_MS) {
                 time_ms = time_ms.max(now.wall_ms);
             }
         }
@@ -131,7 +131,7 @@ impl Replica {
     }
 
     /// Logs a backward clock step, if the log and the clock are still at `swept`, where the driver found no expired keys.
-    pub(super) fn step_back(&mut self, swept: ClockPause) {
+    pub(super) fn step_clock_back(&mut self, swept: ClockPause) {
         let Some(voters) = self.majority_time(self.now) else {
             return;
         };
@@ -143,13 +143,13 @@ impl Replica {
             return;
         }
         let mut entry = self.next_entry(Content::Command(clock_step_back_payload()));
-        entry.time_ms = voters.step_back_target_ms();
+        entry.time_ms = voters.backward_step_target_ms();
         self.push(entry.into());
         self.report_clock_now();
     }
 
     /// Resets the clock to an entry's time, if the entry about to be appended is a backward clock step.
-    pub(super) fn follow_step_back(&mut self, entry: &Entry) {
+    pub(super) fn apply_clock_step_back(&mut self, entry: &Entry) {
         // The timestamp alone does not identify a backward step: in an idle range it may still be later than the previous
         // entry's.
         if is_clock_step_back(entry.payload()) {

@@ -30,7 +30,7 @@ impl Replica {
     /// Makes the replica read-only or writable, and hands over its leadership, as the state of the disk requires.
     pub(super) fn check_disk(&mut self) {
         let is_hanging =
-            self.disk.is_stalled && self.has_append_older_than(self.options.election_ms);
+            self.disk.is_stalled && self.has_append_older_than(self.options.election_timeout_ms);
         self.set_read_only(self.disk.rejects_writes || is_hanging);
         if self.is_read_only || self.disk.is_stalled {
             self.hand_over_if_electable();

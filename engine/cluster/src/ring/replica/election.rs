@@ -32,9 +32,11 @@ impl Replica {
 
     /// Restarts the election timeout, which is shorter for the range's preferred leaders.
     pub(super) fn reset_election_timer(&mut self) {
-        let election_ms = self.options.election_ms;
+        let election_timeout_ms = self.options.election_timeout_ms;
         let rank = self.log.configuration().rank(self.me.node).unwrap_or(2) as u64;
-        let timeout_ms = election_ms + self.rng.below(election_ms) + rank * election_ms / 4;
+        let timeout_ms = election_timeout_ms
+            + self.rng.below(election_timeout_ms)
+            + rank * election_timeout_ms / 4;
         self.election_deadline_ms = self.now.monotonic_ms + timeout_ms;
     }
 
@@ -60,20 +62,20 @@ impl Replica {
 
     pub(super) fn on_election_timeout(&mut self) {
         self.reset_election_timer();
-        self.following.clear_leader();
+        self.follower_state.clear_leader();
         // Do not campaign while the last term or vote is still being persisted: on so slow a disk, a newer term would only
         // depose a leader that is elected in the meantime.
-        let is_stored = self.appends.is_persisted(self.state_append);
-        if self.may_campaign() && is_stored && self.is_fit_to_lead() {
+        let is_stored = self.appends.is_persisted(self.hard_state_append_seq);
+        if self.may_campaign() && is_stored && self.is_leader_eligible() {
             self.campaign(true, false);
         } else {
-            self.probe();
+            self.query_membership();
         }
     }
 
     /// Whether the replica's state and disk allow it to lead. A sole voter may lead despite a stalled disk, since there is
     /// no alternative.
-    pub(super) fn is_fit_to_lead(&self) -> bool {
+    pub(super) fn is_leader_eligible(&self) -> bool {
         !self.state.has_diverged
             && !self.is_read_only
             && (!self.disk.is_stalled || self.is_sole_voter())
@@ -87,9 +89,9 @@ impl Replica {
     }
 
     /// Queries the other members whether this replica, which has no leader and cannot campaign, is still a member.
-    fn probe(&mut self) {
+    fn query_membership(&mut self) {
         let mut members = self.log.configuration().members();
-        members.extend(self.following.last_leader());
+        members.extend(self.follower_state.last_leader());
         for member in members {
             if member.node != self.me.node {
                 self.send(member, Body::Probe { forwarded: false });
@@ -112,8 +114,8 @@ impl Replica {
             self.trace(|| Event::Campaign { term });
             self.set_vote(term, Some(self.me.node));
             // The match index and heartbeat round of the previous term are invalid in this one, whichever replica wins.
-            self.following.begin_term();
-            self.record_state();
+            self.follower_state.begin_term();
+            self.record_hard_state();
             Body::Vote { last, handover }
         };
         for member in self.log.configuration().members() {
@@ -154,7 +156,7 @@ impl Replica {
 
     /// Counts the candidate's own vote once it is synced, like any other.
     pub(super) fn count_own_vote(&mut self) {
-        let is_stored = self.is_state_stored();
+        let is_stored = self.is_hard_state_durable();
         let may_have_lost_entries = self.counts_as_lossy();
         if let Role::Candidate(tally) = &self.role
             && !tally.is_pre_vote
@@ -202,7 +204,7 @@ impl Replica {
         let granted = may_vote && may_win && !self.is_leader();
         if granted && self.state.vote.is_none() {
             self.set_vote(term, Some(message.from.node));
-            self.record_state();
+            self.record_hard_state();
             self.reset_election_timer();
             self.trace(|| Event::Voted {
                 term,
@@ -215,10 +217,12 @@ impl Replica {
     /// Whether the range has a live leader that an election should not disrupt.
     pub(super) fn has_live_leader(&self) -> bool {
         let Role::Leader(leadership) = &self.role else {
-            let (now_ms, timeout_ms) = (self.now.monotonic_ms, self.options.election_ms);
-            return self.following.has_seen_leader_within(now_ms, timeout_ms);
+            let (now_ms, timeout_ms) = (self.now.monotonic_ms, self.options.election_timeout_ms);
+            return self
+                .follower_state
+                .has_seen_leader_within(now_ms, timeout_ms);
         };
-        self.is_confirmed(leadership)
+        self.is_quorum_active(leadership)
     }
 
     fn send_vote_response(&mut self, to: Member, term: Term, is_pre_vote: bool, granted: bool) {
@@ -260,10 +264,10 @@ impl Replica {
         if now_ms < self.next_fast_retry_ms {
             return;
         }
-        let election_ms = self.options.election_ms;
-        self.next_fast_retry_ms = now_ms + FAST_RETRY_BACKOFF_TIMEOUTS * election_ms;
+        let election_timeout_ms = self.options.election_timeout_ms;
+        self.next_fast_retry_ms = now_ms + FAST_RETRY_BACKOFF_TIMEOUTS * election_timeout_ms;
         let rank = self.log.configuration().rank(self.me.node).unwrap_or(2) as u64;
-        let delay_ms = rank * election_ms / 4 + self.rng.below(election_ms / 8);
+        let delay_ms = rank * election_timeout_ms / 4 + self.rng.below(election_timeout_ms / 8);
         self.election_deadline_ms = self.election_deadline_ms.min(now_ms + delay_ms);
     }
 
@@ -296,9 +300,9 @@ impl Replica {
         debug_assert!(term > self.state.term);
         self.step_down("a newer term has begun");
         self.set_vote(term, None);
-        self.record_state();
+        self.record_hard_state();
         self.role = Role::Follower;
-        self.following.begin_term();
+        self.follower_state.begin_term();
     }
 
     pub(super) fn handle_message(&mut self, message: Message) {
@@ -325,7 +329,7 @@ impl Replica {
                 | Body::ReadIndexRequest { .. }
                 | Body::ConfirmingIndexRequest { .. }
         );
-        if let Some(at) = self.removed_at(message.from) {
+        if let Some(at) = self.removal_entry_id(message.from) {
             // The sender was removed, but may not have been notified. Its messages are ignored.
             if is_request {
                 self.send(message.from, Body::Removed { at });
@@ -371,7 +375,7 @@ impl Replica {
     /// Notifies a stale leader of the newer term, unless that term cannot currently be persisted here: the leader would
     /// then step down without a successor.
     fn respond_to_stale(&mut self, message: &Message) {
-        if self.is_read_only && !self.is_state_stored() {
+        if self.is_read_only && !self.is_hard_state_durable() {
             return;
         }
         if message.body.is_from_leader() {
@@ -402,8 +406,8 @@ impl Replica {
             ),
             Body::Append(append) => self.handle_append(from, append),
             Body::Report(report) => self.handle_report(from, &report),
-            Body::SnapshotPart(part) => self.handle_part(from, *part),
-            Body::PartStored { id, next } => self.handle_part_ack(from, id, next),
+            Body::SnapshotPart(part) => self.handle_snapshot_part(from, *part),
+            Body::PartStored { id, next } => self.handle_snapshot_part_ack(from, id, next),
             Body::Handover => self.defer_until_writable(message),
             Body::HandoverDeclined => self.handle_handover_declined(from.node),
             Body::ReadIndexRequest {
@@ -419,7 +423,7 @@ impl Replica {
             Body::Scrub { at } => self.handle_scrub_request(at, ScrubSpan::ALL),
             Body::ScrubSpan { at, span } => self.handle_scrub_request(at, span),
             Body::ScrubResponse { at, digest } => self.handle_digest(from, at, digest),
-            Body::Replace { at } => self.handle_replace(at),
+            Body::Replace { at } => self.handle_scrub_mismatch(at),
             Body::Clock { time_ms, last } => self.handle_clock_report(time_ms, last),
             Body::PreVote { .. }
             | Body::Vote { .. }
@@ -430,11 +434,11 @@ impl Replica {
     }
 
     /// Returns the id of the committed configuration that has removed `member`, if any.
-    fn removed_at(&self, member: Member) -> Option<LogId> {
+    fn removal_entry_id(&self, member: Member) -> Option<LogId> {
         if self.has_mutation(Mutation::IgnoreIncarnation) {
             return None;
         }
-        let at = self.safe_configuration()?;
+        let at = self.failover_safe_configuration_id()?;
         let known = self.log.configuration().member(member.node);
         (known != Some(member) && member.incarnation < at).then_some(at)
     }
@@ -456,7 +460,7 @@ impl Replica {
     pub(super) fn destroy(&mut self) {
         self.step_down("it is no longer a member");
         self.abandon_undecided();
-        self.reads.drop_all(&mut self.out);
+        self.reads.reject_all(&mut self.out);
         self.emit_records();
         self.trace(|| Event::Destroyed);
         self.out.push(Effect::Destroy);

@@ -35,7 +35,7 @@ pub(super) struct FollowerState {
     pub nonce: Option<u64>,
     /// The index that must be durable before the replica counts towards quorums again. Set once the leader has echoed the
     /// nonce.
-    pub clear_loss_flag_at: Option<Index>,
+    pub clear_lossy_at_index: Option<Index>,
     pub incoming: Option<IncomingSnapshot>,
 }
 
@@ -51,7 +51,7 @@ impl FollowerState {
             unreported_bytes: 0,
             leader_commit: 0,
             nonce,
-            clear_loss_flag_at: None,
+            clear_lossy_at_index: None,
             incoming: None,
         }
     }
@@ -74,7 +74,7 @@ impl FollowerState {
         self.matched = 0;
         self.round = 0;
         self.needs_report = false;
-        self.clear_loss_flag_at = None;
+        self.clear_lossy_at_index = None;
         if !self.is_installing() {
             self.incoming = None;
         }
@@ -100,12 +100,12 @@ impl Replica {
         if matches!(self.role, Role::Candidate(_)) {
             self.role = Role::Follower;
         }
-        let before = self.following.leader.replace(leader);
+        let before = self.follower_state.leader.replace(leader);
         if before != Some(leader) {
             self.resend_read_requests();
         }
-        self.following.last_leader = Some(leader);
-        self.following.last_seen_ms = self.now.monotonic_ms;
+        self.follower_state.last_leader = Some(leader);
+        self.follower_state.last_seen_ms = self.now.monotonic_ms;
         self.reset_election_timer();
     }
 
@@ -119,8 +119,8 @@ impl Replica {
             return;
         }
         self.follow(from);
-        self.following.round = self.following.round.max(append.round);
-        self.following.leader_commit = append.commit;
+        self.follower_state.round = self.follower_state.round.max(append.round);
+        self.follower_state.leader_commit = append.commit;
         if self.state.has_diverged {
             return self.report_mismatch(append.prev.index, 0, true);
         }
@@ -128,7 +128,7 @@ impl Replica {
             return self.reject_append(&append, match_hint);
         }
         let entries = match self.is_read_only {
-            true => self.present_prefix(&append.entries),
+            true => self.already_logged_prefix(&append.entries),
             false => &append.entries[..],
         };
         let upto = entries.last().map_or(append.prev.index, |last| last.index);
@@ -139,16 +139,16 @@ impl Replica {
         if self.log.last() != last {
             self.discard_parts();
         }
-        self.following.matched = self.following.matched.max(upto);
-        if self.following.matched >= self.log.last().index {
-            self.at_risk_from = Index::MAX;
+        self.follower_state.matched = self.follower_state.matched.max(upto);
+        if self.follower_state.matched >= self.log.last().index {
+            self.first_at_risk_index = Index::MAX;
         }
         self.handle_commit(append.commit);
         self.handle_nonce_echo(append.nonce);
         if self.records.is_empty() {
             self.report_stored_now();
         } else {
-            self.following.needs_report = true;
+            self.follower_state.needs_report = true;
         }
     }
 
@@ -217,7 +217,7 @@ impl Replica {
         }
         self.revoke_commit(from);
         let removed = self.truncate(from);
-        if !self.log.configuration().writes_survive() {
+        if !self.log.configuration().writes_survive_failover() {
             // An isolated leader may have acknowledged these entries.
             self.record_lost_writes(removed, last_common);
         }
@@ -236,23 +236,26 @@ impl Replica {
         self.emit_records();
         self.record_lost_writes(lost, last_common);
         self.state.has_diverged = true;
-        self.record_state();
-        self.following.matched = 0;
+        self.record_hard_state();
+        self.follower_state.matched = 0;
     }
 
     /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be older
     /// than what this replica has reported, so it also counts towards no quorum until it has caught up.
     pub(super) fn mark_corrupt(&mut self) {
-        if !self.log.configuration().writes_survive() {
+        if !self.log.configuration().writes_survive_failover() {
             // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
-            let last_common = self.log.id_at(self.following.matched).unwrap_or_default();
+            let last_common = self
+                .log
+                .id_at(self.follower_state.matched)
+                .unwrap_or_default();
             let lost = self.entries_from(last_common.index + 1);
             self.emit_records();
             self.record_lost_writes(lost, last_common);
         }
         self.state.has_diverged = true;
         self.mark_lossy();
-        self.following.matched = 0;
+        self.follower_state.matched = 0;
     }
 
     /// Stops leading, campaigning and counting towards quorums, because the store has lost state that this replica had
@@ -265,9 +268,9 @@ impl Replica {
     /// Records that this replica may have lost log entries, which excludes it from quorums (rule 9).
     fn mark_lossy(&mut self) {
         self.state.may_have_lost_entries = true;
-        self.record_state();
-        self.following.nonce = Some(self.rng.next());
-        self.following.clear_loss_flag_at = None;
+        self.record_hard_state();
+        self.follower_state.nonce = Some(self.rng.next());
+        self.follower_state.clear_lossy_at_index = None;
     }
 
     pub(super) fn record_lost_writes(&mut self, mut entries: Vec<Arc<Entry>>, last_common: LogId) {
@@ -283,20 +286,21 @@ impl Replica {
     /// Adopts the commit index of the current term's leader.
     pub(super) fn handle_commit(&mut self, upto: Index) {
         if !self.is_leader() && !self.state.has_diverged {
-            self.commit_upto(upto.min(self.following.matched));
+            self.commit_upto(upto.min(self.follower_state.matched));
         }
     }
 
     /// Whether this replica follows a leader, and has much to receive or apply before it can serve a strong read.
     pub fn is_far_behind(&self) -> bool {
-        let commit = self.following.leader_commit;
-        self.following.leader.is_some()
-            && (commit > self.following.matched || commit >= self.applied.index + MAX_APPLY_LAG)
+        let commit = self.follower_state.leader_commit;
+        self.follower_state.leader.is_some()
+            && (commit > self.follower_state.matched
+                || commit >= self.applied.index + MAX_APPLY_LAG)
     }
 
     /// Whether this replica is an up-to-date follower with a working disk.
     pub fn is_up_to_date(&self) -> bool {
-        self.following.leader.is_some()
+        self.follower_state.leader.is_some()
             && !self.is_far_behind()
             && !self.is_read_only
             && !self.disk.is_stalled
@@ -305,11 +309,11 @@ impl Replica {
     /// Accounts for the entries applied after index `after`, and reports the applied index once they fill a message, because
     /// the leader's flow control may be waiting for it.
     pub(super) fn report_applied(&mut self, after: Index) {
-        if self.following.leader.is_none() {
+        if self.follower_state.leader.is_none() {
             return;
         }
-        self.following.unreported_bytes += self.log.bytes_between(after, self.applied.index);
-        if self.following.unreported_bytes >= self.options.message_bytes {
+        self.follower_state.unreported_bytes += self.log.bytes_between(after, self.applied.index);
+        if self.follower_state.unreported_bytes >= self.options.max_message_bytes {
             self.report_stored_now();
         }
     }
@@ -327,44 +331,47 @@ impl Replica {
     /// Handles the leader's echo of the nonce that this replica chose after a possible loss of entries. Once the leader's
     /// log as of the echo is durable here, no entry that this replica ever acknowledged to it is missing (rule 9).
     fn handle_nonce_echo(&mut self, echo: Option<(u64, Index)>) {
-        if let (Some(expected), Some((nonce, last))) = (self.following.nonce, echo)
+        if let (Some(expected), Some((nonce, last))) = (self.follower_state.nonce, echo)
             && expected == nonce
-            && self.following.clear_loss_flag_at.is_none()
+            && self.follower_state.clear_lossy_at_index.is_none()
         {
-            self.following.clear_loss_flag_at = Some(last);
+            self.follower_state.clear_lossy_at_index = Some(last);
         }
-        self.maybe_clear_loss_flag();
+        self.maybe_clear_lossy();
     }
 
-    pub(super) fn maybe_clear_loss_flag(&mut self) {
-        let stored = self.appends.stored().min(self.following.matched);
+    pub(super) fn maybe_clear_lossy(&mut self) {
+        let stored = self.appends.stored().min(self.follower_state.matched);
         if self
-            .following
-            .clear_loss_flag_at
+            .follower_state
+            .clear_lossy_at_index
             .is_some_and(|at| stored >= at)
         {
-            self.following.nonce = None;
-            self.following.clear_loss_flag_at = None;
+            self.follower_state.nonce = None;
+            self.follower_state.clear_lossy_at_index = None;
             self.state.may_have_lost_entries = false;
-            self.record_state();
+            self.record_hard_state();
             self.trace(|| Event::LossFlagCleared);
         }
     }
 
     /// Reports newly durable entries, so that the leader can count them.
     pub(super) fn report_stored(&mut self) {
-        self.maybe_clear_loss_flag();
+        self.maybe_clear_lossy();
         let is_all_durable =
             self.records.is_empty() && self.appends.outstanding_since_ms().is_none();
-        if self.following.needs_report && self.following.leader.is_some() {
-            self.following.needs_report = !is_all_durable;
+        if self.follower_state.needs_report && self.follower_state.leader.is_some() {
+            self.follower_state.needs_report = !is_all_durable;
             self.report_stored_now();
         }
     }
 
     pub(super) fn report_stored_now(&mut self) {
-        let report = self.build_report(self.own_stored().min(self.following.matched), None);
-        self.following.unreported_bytes = 0;
+        let report = self.build_report(
+            self.local_durable_index().min(self.follower_state.matched),
+            None,
+        );
+        self.follower_state.unreported_bytes = 0;
         self.send_to_leader(Body::Report(report));
     }
 
@@ -379,7 +386,7 @@ impl Replica {
     }
 
     pub(super) fn send_to_leader(&mut self, body: Body) {
-        if let Some(leader) = self.following.leader {
+        if let Some(leader) = self.follower_state.leader {
             self.send(leader, body);
         }
     }
@@ -390,7 +397,7 @@ impl Replica {
         let from = message.from;
         let is_non_member = self.log.configuration().member(from.node) != Some(from);
         let is_forwarded = matches!(message.body, Body::Probe { forwarded: true });
-        let leader = self.following.leader;
+        let leader = self.follower_state.leader;
         let Some(leader) = leader.filter(|_| is_non_member && !is_forwarded) else {
             return;
         };
@@ -413,8 +420,8 @@ impl Replica {
             stored,
             mismatch,
             applied: self.applied.index,
-            round: self.following.round,
-            nonce: self.following.nonce.filter(|_| reports_nonce),
+            round: self.follower_state.round,
+            nonce: self.follower_state.nonce.filter(|_| reports_nonce),
             wall_ms: self.now.wall_ms,
             is_read_only: self.is_read_only,
         }

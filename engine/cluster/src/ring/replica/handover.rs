@@ -12,22 +12,22 @@ const MAX_HANDOVER_ELECTION_TIMEOUTS: u64 = 2;
 
 pub(super) struct Handover {
     pub to: NodeId,
-    pub until_ms: u64,
-    pub is_requested: bool,
+    pub deadline_ms: u64,
+    pub is_campaign_requested: bool,
 }
 
 /// A follower's eligibility for leadership, derived from the health of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eligibility {
     /// The follower may become leader.
-    Fit,
+    Eligible,
     /// The follower has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
     OnProbation,
     /// Other members reach the follower, but this node does not, so it can still vote for a successor. Reported only while
     /// this node's disk has stalled, because the blocked thread may be the one that serves the follower's connection.
-    ReachedByOthers,
+    IndirectlyReachable,
     /// The follower must not lead, but can vote.
-    Unfit,
+    Ineligible,
     /// The follower must not lead, and may be unable to persist a vote.
     Unwritable,
 }
@@ -43,12 +43,12 @@ impl Leadership {
 }
 
 impl Replica {
-    /// Updates each follower's eligibility for leadership. Those missing from `by_node` are [eligible](Eligibility::Fit).
+    /// Updates each follower's eligibility for leadership. Those missing from `by_node` are [eligible](Eligibility::Eligible).
     pub fn set_eligibility(&mut self, by_node: &SortedMap<NodeId, Eligibility>) {
         if let Role::Leader(leadership) = &mut self.role {
             for follower in leadership.followers.values_mut() {
                 let eligibility = by_node.get(&follower.member.node);
-                follower.eligibility = eligibility.copied().unwrap_or(Eligibility::Fit);
+                follower.eligibility = eligibility.copied().unwrap_or(Eligibility::Eligible);
             }
         }
     }
@@ -56,7 +56,8 @@ impl Replica {
     pub(super) fn hand_over(&mut self, to: Option<NodeId>) {
         let best = to.or_else(|| self.best_successor());
         let now_ms = self.now.monotonic_ms;
-        let until_ms = now_ms + MAX_HANDOVER_ELECTION_TIMEOUTS * self.options.election_ms;
+        let deadline_ms =
+            now_ms + MAX_HANDOVER_ELECTION_TIMEOUTS * self.options.election_timeout_ms;
         let is_staying = best.is_some_and(|to| self.log.configuration().is_incoming_voter(to));
         let Role::Leader(leadership) = &mut self.role else {
             return;
@@ -68,8 +69,8 @@ impl Replica {
         {
             leadership.handover = Some(Handover {
                 to,
-                until_ms,
-                is_requested: false,
+                deadline_ms,
+                is_campaign_requested: false,
             });
             leadership.has_tried_handover = true;
             self.drive_handover();
@@ -78,20 +79,25 @@ impl Replica {
 
     /// Returns the reachable, eligible voter with the most entries. Voters that have declined a handover rank last.
     pub(super) fn best_successor(&self) -> Option<NodeId> {
-        use Eligibility::{Fit, OnProbation};
+        use Eligibility::{Eligible, OnProbation};
         let candidates = self.followers().filter(|follower| {
             self.configuration().is_incoming_voter(follower.member.node)
                 && follower.can_acknowledge()
-                && matches!(follower.eligibility, Fit | OnProbation)
+                && matches!(follower.eligibility, Eligible | OnProbation)
                 && self.is_reachable(follower)
         });
-        let best = candidates
-            .max_by_key(|peer| (!peer.has_declined, peer.eligibility == Fit, peer.stored))?;
+        let best = candidates.max_by_key(|peer| {
+            (
+                !peer.has_declined,
+                peer.eligibility == Eligible,
+                peer.stored,
+            )
+        })?;
         Some(best.member.node)
     }
 
     pub(super) fn is_reachable(&self, follower: &FollowerProgress) -> bool {
-        let cutoff_ms = self.silence_cutoff_ms();
+        let cutoff_ms = self.liveness_cutoff_ms();
         matches!(follower.last_seen_ms, Some(seen_ms) if seen_ms + follower.timeout_extension_ms >= cutoff_ms)
     }
 
@@ -108,10 +114,10 @@ impl Replica {
         if let Some(follower) = leadership.followers.get(&handover.to)
             && follower.stored >= last
             && (is_stalled || leadership.writes.is_empty())
-            && !handover.is_requested
+            && !handover.is_campaign_requested
         {
             let member = follower.member;
-            handover.is_requested = true;
+            handover.is_campaign_requested = true;
             self.send(member, Body::Handover);
         }
     }
@@ -120,7 +126,7 @@ impl Replica {
     /// successor would depose this leader and then lose the election.
     pub(super) fn campaigning_successor(&self) -> Option<NodeId> {
         let handover = self.leadership()?.handover.as_ref()?;
-        handover.is_requested.then_some(handover.to)
+        handover.is_campaign_requested.then_some(handover.to)
     }
 
     /// Makes this replica decline handovers from now on, because its node is shutting down.
@@ -134,7 +140,7 @@ impl Replica {
         if (self.is_stopping || self.disk.is_stalled) && self.supports_semantics_v4 {
             return self.send(from, Body::HandoverDeclined);
         }
-        if self.may_campaign() && self.is_fit_to_lead() && !self.is_leader() {
+        if self.may_campaign() && self.is_leader_eligible() && !self.is_leader() {
             self.campaign(false, true);
         }
     }
@@ -154,7 +160,7 @@ impl Replica {
         let now_ms = self.now.monotonic_ms;
         if let Role::Leader(leadership) = &mut self.role {
             let handover = &mut leadership.handover;
-            handover.take_if(|handover| handover.until_ms <= now_ms);
+            handover.take_if(|handover| handover.deadline_ms <= now_ms);
         }
     }
 
@@ -167,7 +173,8 @@ impl Replica {
         let may_try = !nodes.contains(&self.me.node) && !leadership.has_tried_handover;
         let median = leadership.median_skew_ms();
         let can_take_over = |node: &&NodeId| {
-            configuration.is_incoming_voter(**node) && self.could_lead(leadership, **node, median)
+            configuration.is_incoming_voter(**node)
+                && self.is_eligible_successor(leadership, **node, median)
         };
         let successor = nodes.iter().find(can_take_over);
         successor.copied().filter(|_| may_try)
@@ -181,16 +188,22 @@ impl Replica {
         let voters = &self.log.configuration().voters.members;
         let preferred = voters.first().map(|member| member.node);
         let median = leadership.median_skew_ms();
-        preferred
-            .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
+        preferred.is_some_and(|node| {
+            node != self.me.node && self.is_eligible_successor(leadership, node, median)
+        })
     }
 
     /// Whether a follower is reachable, healthy and writable, cannot have lost entries, and has a clock close to the
     /// members' median.
-    fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
+    fn is_eligible_successor(
+        &self,
+        leadership: &Leadership,
+        node: NodeId,
+        median_skew_ms: i64,
+    ) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
             let is_eligible =
-                follower.can_acknowledge() && follower.eligibility == Eligibility::Fit;
+                follower.can_acknowledge() && follower.eligibility == Eligibility::Eligible;
             is_eligible && !self.is_skewed(follower, median_skew_ms) && self.is_reachable(follower)
         })
     }
@@ -235,7 +248,7 @@ impl Replica {
         let can_take_over = |&node: &NodeId| {
             let follower = leadership.followers.get(&node);
             let has_all = follower.is_some_and(|follower| follower.stored >= last);
-            node != self.me.node && has_all && self.could_lead(leadership, node, median)
+            node != self.me.node && has_all && self.is_eligible_successor(leadership, node, median)
         };
         let mut voters = configuration.voters.members.iter().map(|voter| voter.node);
         let to = match is_own_clock_skewed {

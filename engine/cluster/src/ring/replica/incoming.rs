@@ -19,7 +19,7 @@ pub(super) struct IncomingSnapshot {
     /// before a restart.
     next: u64,
     /// The received snapshot parts that are not stored yet, by number, each with whether it is the last.
-    waiting: SortedMap<u64, (Bytes, bool)>,
+    buffered_parts: SortedMap<u64, (Bytes, bool)>,
     /// Whether the entries that the snapshot discards have been recorded as lost writes.
     has_recorded_losses: bool,
     pub is_installing: bool,
@@ -27,7 +27,7 @@ pub(super) struct IncomingSnapshot {
 
 /// Whether the store has parts of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum PartState {
+pub(super) enum PartialSnapshotState {
     None,
     Stored,
     /// A snapshot part is being written. No other snapshot effect is emitted until that completes.
@@ -37,24 +37,25 @@ pub(super) enum PartState {
 impl Replica {
     /// Records that the store has snapshot parts from before a restart.
     pub fn mark_partial_snapshot(&mut self) {
-        self.part_state = PartState::Stored;
+        self.partial_snapshot_state = PartialSnapshotState::Stored;
     }
 
     /// Drops the parts of a snapshot that is no longer needed.
     pub(super) fn discard_parts(&mut self) {
-        self.following.incoming = None;
-        if self.part_state == PartState::Stored {
-            self.part_state = PartState::None;
-            self.out.push(Effect::DiscardParts);
+        self.follower_state.incoming = None;
+        if self.partial_snapshot_state == PartialSnapshotState::Stored {
+            self.partial_snapshot_state = PartialSnapshotState::None;
+            self.out.push(Effect::DiscardSnapshotParts);
         }
     }
 
-    pub(super) fn handle_part(&mut self, from: Member, part: SnapshotPart) {
+    pub(super) fn handle_snapshot_part(&mut self, from: Member, part: SnapshotPart) {
         if self.is_leader() {
             return;
         }
         self.follow(from);
-        self.following.leader_commit = self.following.leader_commit.max(part.head.at.index);
+        self.follower_state.leader_commit =
+            self.follower_state.leader_commit.max(part.head.at.index);
         if self.is_read_only {
             let report = self.build_report(0, None);
             return self.send_to_leader(Body::Report(report));
@@ -64,7 +65,7 @@ impl Replica {
         }
         let at = part.head.at;
         if !self.state.has_diverged && self.covers_snapshot(at, &part) {
-            self.following.matched = self.following.matched.max(at.index);
+            self.follower_state.matched = self.follower_state.matched.max(at.index);
             self.commit_upto(at.index);
             return self.report_stored_now();
         }
@@ -74,13 +75,13 @@ impl Replica {
 
     fn queue_part(&mut self, part: SnapshotPart) {
         let (id, number) = (part.head.id, part.number);
-        let existing = self.following.incoming.take();
+        let existing = self.follower_state.incoming.take();
         let existing = existing.filter(|existing| existing.head.id == id);
         let is_in_first_window = number < MAX_INFLIGHT_PARTS;
         let mut incoming = existing.unwrap_or_else(|| IncomingSnapshot {
             head: part.head.clone(),
             next: if is_in_first_window { 0 } else { number },
-            waiting: SortedMap::new(),
+            buffered_parts: SortedMap::new(),
             has_recorded_losses: false,
             is_installing: false,
         });
@@ -89,21 +90,23 @@ impl Replica {
         }
         let next = incoming.next;
         if number >= next && number - next < MAX_INFLIGHT_PARTS {
-            incoming.waiting.insert(number, (part.bytes, part.last));
+            incoming
+                .buffered_parts
+                .insert(number, (part.bytes, part.last));
         }
-        self.following.incoming = Some(incoming);
-        if number != next && self.part_state != PartState::Storing {
+        self.follower_state.incoming = Some(incoming);
+        if number != next && self.partial_snapshot_state != PartialSnapshotState::Storing {
             self.send_to_leader(Body::PartStored { id, next });
         }
     }
 
     fn store_next_part(&mut self) {
-        if self.part_state != PartState::Storing
-            && let Some(incoming) = &mut self.following.incoming
-            && let Some((bytes, last)) = incoming.waiting.remove(&incoming.next)
+        if self.partial_snapshot_state != PartialSnapshotState::Storing
+            && let Some(incoming) = &mut self.follower_state.incoming
+            && let Some((bytes, last)) = incoming.buffered_parts.remove(&incoming.next)
         {
-            self.part_state = PartState::Storing;
-            self.out.push(Effect::StorePart {
+            self.partial_snapshot_state = PartialSnapshotState::Storing;
+            self.out.push(Effect::StoreSnapshotPart {
                 id: incoming.head.id,
                 number: incoming.next,
                 bytes,
@@ -117,13 +120,13 @@ impl Replica {
     fn is_applied_entry_lost(&self, part: &SnapshotPart) -> bool {
         let leader_term = term_at_index(&part.terms, self.applied.index);
         !self.state.has_diverged
-            && self.log.configuration().writes_survive()
+            && self.log.configuration().writes_survive_failover()
             && leader_term.is_some_and(|term| term != self.applied.term)
     }
 
     /// Whether this replica already has everything in a snapshot.
     fn covers_snapshot(&self, at: LogId, part: &SnapshotPart) -> bool {
-        if self.log.configuration().writes_survive() {
+        if self.log.configuration().writes_survive_failover() {
             // Applied entries are committed, so they match the leader's log.
             return at.index <= self.applied.index || self.log.term_at(at.index) == Some(at.term);
         }
@@ -134,7 +137,7 @@ impl Replica {
 
     /// If the quorums allow lost writes (W + E <= N), records the local entries that a snapshot discards as lost (rule 10).
     fn record_snapshot_losses(&mut self, part: &SnapshotPart) {
-        if self.log.configuration().writes_survive() || self.state.has_diverged {
+        if self.log.configuration().writes_survive_failover() || self.state.has_diverged {
             return;
         }
         let last_common = self.log.last_common(&part.terms, Index::MAX);
@@ -144,14 +147,16 @@ impl Replica {
     }
 
     pub(super) fn on_part_stored(&mut self, id: u64, next: Option<u64>) {
-        self.part_state = PartState::Stored;
-        let incoming = self.following.incoming.as_mut();
+        self.partial_snapshot_state = PartialSnapshotState::Stored;
+        let incoming = self.follower_state.incoming.as_mut();
         match (incoming.filter(|incoming| incoming.head.id == id), next) {
             (Some(incoming), Some(next)) => {
                 incoming.next = next;
                 let is_in_window =
                     |number: &u64| (next..next + MAX_INFLIGHT_PARTS).contains(number);
-                incoming.waiting.retain(|number, _| is_in_window(number));
+                incoming
+                    .buffered_parts
+                    .retain(|number, _| is_in_window(number));
                 self.send_to_leader(Body::PartStored { id, next });
             }
             (Some(incoming), None) => {
@@ -170,7 +175,7 @@ impl Replica {
     }
 
     pub(super) fn on_snapshot_installed(&mut self, id: u64) {
-        let incoming = &mut self.following.incoming;
+        let incoming = &mut self.follower_state.incoming;
         let Some(incoming) = incoming.take_if(|incoming| incoming.head.id == id) else {
             return;
         };
@@ -181,24 +186,24 @@ impl Replica {
             config_index,
             ..
         } = incoming.head;
-        self.part_state = PartState::None;
+        self.partial_snapshot_state = PartialSnapshotState::None;
         self.abandon_undecided();
         self.log = MemoryLog::new(at, time_ms, vec![(config_index, configuration)]);
         // The clock may have stepped back in the entries that the snapshot replaces.
         self.clock = None;
         self.appends.reset(at.index);
-        self.at_risk_from = Index::MAX;
+        self.first_at_risk_index = Index::MAX;
         self.state.has_diverged = false;
         self.commit = at.index;
         self.applying = at.index;
         self.applied = at;
         self.applied_time_ms = time_ms;
         self.flushed = at.index;
-        self.following.matched = at.index;
-        self.following.needs_report = false;
+        self.follower_state.matched = at.index;
+        self.follower_state.needs_report = false;
         self.trace(|| Event::SnapshotInstalled { at });
         self.configuration_changed();
-        self.maybe_clear_loss_flag();
+        self.maybe_clear_lossy();
         self.report_stored_now();
         // Read index responses that arrived during the installation were dropped.
         self.resend_read_requests();

@@ -27,7 +27,7 @@ pub(super) struct Leadership {
     pub followers: SortedMap<NodeId, FollowerProgress>,
     pub clocks: VoterClocks,
     /// Whether the range's clock has been initialised. Until then, new entries repeat the previous entry's timestamp.
-    pub has_set_clock: bool,
+    pub is_clock_initialized: bool,
     pub writes: PendingWrites,
     pub write_pause: Option<WritePause>,
     pub read_rounds: ReadRounds,
@@ -137,7 +137,7 @@ impl FollowerProgress {
             nonce: None,
             is_read_only: false,
             has_declined: false,
-            eligibility: Eligibility::Fit,
+            eligibility: Eligibility::Eligible,
             last_lossy_round: 0,
             nonce_echo: None,
             skew_ms: 0,
@@ -164,7 +164,7 @@ impl Replica {
             // This replica may have lost entries, but it has the most up-to-date log of all voters, so it counts again.
             // Entries that no replica has are lost, and are reported.
             self.state.may_have_lost_entries = false;
-            self.record_state();
+            self.record_hard_state();
         }
         self.trace(|| Event::Elected {
             term,
@@ -178,8 +178,8 @@ impl Replica {
             since_ms: now_ms,
             term_start: last.index + 1,
             followers: SortedMap::new(),
-            clocks: VoterClocks::polling(now_ms + self.options.election_ms),
-            has_set_clock: false,
+            clocks: VoterClocks::polling(now_ms + self.options.election_timeout_ms),
+            is_clock_initialized: false,
             writes: PendingWrites::default(),
             write_pause: None,
             read_rounds: ReadRounds::default(),
@@ -193,7 +193,7 @@ impl Replica {
             removed_since_ms: None,
         }));
         self.discard_parts();
-        self.following = super::FollowerState::new(None);
+        self.follower_state = super::FollowerState::new(None);
         // Unless leaders replicate the range's clock, the local value dates from an earlier leadership, and is stale.
         self.clock = self.clock.filter(|_| self.is_clock_replicated());
         self.update_followers();
@@ -228,7 +228,7 @@ impl Replica {
 
     pub(super) fn tick_leader(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let election_ms = self.options.election_ms;
+        let election_timeout_ms = self.options.election_timeout_ms;
         let Role::Leader(leadership) = &self.role else {
             return;
         };
@@ -241,14 +241,14 @@ impl Replica {
         }
         // A removed leader has no followers. All its accepted writes are committed, and get their replies once applied.
         let is_removed = leadership.removed_since_ms.is_some();
-        let is_new = now_ms < leadership.since_ms + election_ms;
-        if !is_new && !is_removed && !self.is_confirmed(leadership) && !skips_step_down {
+        let is_new = now_ms < leadership.since_ms + election_timeout_ms;
+        if !is_new && !is_removed && !self.is_quorum_active(leadership) && !skips_step_down {
             return self.step_down("too few follow it");
         }
         if self.was_paused {
             self.heartbeat();
         } else if now_ms >= leadership.next_heartbeat_ms {
-            self.regular_heartbeat();
+            self.send_periodic_heartbeat();
         }
         self.update_majority_time();
         self.expire_handover();
@@ -263,8 +263,8 @@ impl Replica {
     }
 
     /// Whether enough replicas have responded within the election timeout to rule out another leader.
-    pub(super) fn is_confirmed(&self, leadership: &Leadership) -> bool {
-        let cutoff_ms = self.silence_cutoff_ms();
+    pub(super) fn is_quorum_active(&self, leadership: &Leadership) -> bool {
+        let cutoff_ms = self.liveness_cutoff_ms();
         let is_recent = |follower: &FollowerProgress| {
             follower.last_seen_ms.unwrap_or(leadership.since_ms) + follower.timeout_extension_ms
                 >= cutoff_ms
@@ -272,16 +272,18 @@ impl Replica {
         let follows = |member: Member| {
             member.node == self.me.node || leadership.progress(member).is_some_and(is_recent)
         };
-        self.log.configuration().confirms_leader(0, follows)
+        self.log
+            .configuration()
+            .has_leadership_confirmation_quorum(0, follows)
     }
 
     /// Steps down, if this is the leader. The next leader's log determines the outcome of pending writes.
     pub(super) fn step_down(&mut self, reason: &'static str) {
-        if self.is_leader() && !self.log.configuration().writes_survive() {
-            self.at_risk_from = self.at_risk_from.min(self.safe_index() + 1);
+        if self.is_leader() && !self.log.configuration().writes_survive_failover() {
+            self.first_at_risk_index = self.first_at_risk_index.min(self.failover_safe_index() + 1);
         }
         let role = std::mem::replace(&mut self.role, Role::Follower);
-        self.following.clear_leader();
+        self.follower_state.clear_leader();
         self.reset_election_timer();
         if let Some(request) = self.recovery_request.take() {
             self.reply(request, Outcome::Unknown);
@@ -292,7 +294,7 @@ impl Replica {
         let term = self.state.term;
         self.trace(|| Event::SteppedDown { term, reason });
         // A follower does not campaign in the same term again. Any matched index referred to another leader's log.
-        self.following.begin_term();
+        self.follower_state.begin_term();
         self.track_undecided(leadership.writes);
         if let Some(pause) = leadership.write_pause {
             self.release_waiters(pause);

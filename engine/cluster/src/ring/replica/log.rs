@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn truncating_a_step_back_restores_the_previous_time() {
+    fn truncating_a_clock_step_back_restores_the_previous_time() {
         let mut log = log(&[1, 1]);
         log.evict_before(3);
         log.push(Arc::new(Entry {

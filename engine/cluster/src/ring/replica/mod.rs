@@ -59,7 +59,7 @@ use clock::ClockReading;
 use disk::DiskState;
 use election::VoteTally;
 use follower::FollowerState;
-use incoming::PartState;
+use incoming::PartialSnapshotState;
 use leadership::Leadership;
 use log::MemoryLog;
 use reads::ClientReads;
@@ -127,7 +127,7 @@ pub struct Replica {
     /// help elect a second leader.
     must_sync: bool,
     /// The sequence number of the append that contains the newest hard state.
-    state_append: u64,
+    hard_state_append_seq: u64,
 
     commit: Index,
     /// The highest index that has been passed to the driver to be applied.
@@ -139,13 +139,13 @@ pub struct Replica {
     /// If a failover can lose writes (W + E <= N): the first entry that this replica accepted as a former leader, or before
     /// a restart, and that no leader is known to have. Entries from this index on are retained, to be reported if they are
     /// lost (rule 10).
-    at_risk_from: Index,
+    first_at_risk_index: Index,
 
     role: Role,
     /// The writes that were pending when this replica stepped down.
     undecided: Vec<UndecidedWrite>,
-    following: FollowerState,
-    part_state: PartState,
+    follower_state: FollowerState,
+    partial_snapshot_state: PartialSnapshotState,
     election_deadline_ms: u64,
     last_tick_ms: u64,
     /// Whether the last tick was late because the process was paused. Never set for two consecutive ticks.
@@ -224,7 +224,7 @@ impl Replica {
         }
         let last = log.last().index;
         let mut rng = Random::new(seed);
-        let following = FollowerState::new(state.may_have_lost_entries.then(|| rng.next()));
+        let follower_state = FollowerState::new(state.may_have_lost_entries.then(|| rng.next()));
         let reads = ClientReads::new(rng.next());
         let mut replica = Self {
             id: range,
@@ -240,17 +240,17 @@ impl Replica {
             appends: AppendTracker::new(last),
             records: Vec::new(),
             must_sync: false,
-            state_append: 0,
+            hard_state_append_seq: 0,
             commit: applied.index,
             applying: applied.index,
             applied,
             applied_time_ms,
             flushed: applied.index,
-            at_risk_from: Index::MAX,
+            first_at_risk_index: Index::MAX,
             role: Role::Follower,
             undecided: Vec::new(),
-            following,
-            part_state: PartState::None,
+            follower_state,
+            partial_snapshot_state: PartialSnapshotState::None,
             election_deadline_ms: 0,
             last_tick_ms: 0,
             was_paused: false,
@@ -266,8 +266,8 @@ impl Replica {
             is_terminated: false,
             out: Vec::new(),
         };
-        if !replica.log.configuration().writes_survive() {
-            replica.at_risk_from = replica.log.base().index + 1;
+        if !replica.log.configuration().writes_survive_failover() {
+            replica.first_at_risk_index = replica.log.base().index + 1;
         }
         if replica.has_mutation(Mutation::RunAhead) {
             replica.raise_commit(last);
@@ -317,7 +317,7 @@ impl Replica {
         if self.is_terminated {
             return self.reject(&input, Outcome::NotLeader(None));
         }
-        if self.following.is_installing()
+        if self.follower_state.is_installing()
             && !matches!(
                 input,
                 Input::SnapshotInstalled { .. } | Input::Failed | Input::ReadOnly(_)
@@ -363,7 +363,7 @@ impl Replica {
             Input::ResumeWrites => self.resume_writes(),
             Input::Read { request, level } => self.read(request, level),
             Input::AdvanceClock { request } => self.advance_log_time(request),
-            Input::StepClockBack(swept) => self.step_back(swept),
+            Input::StepClockBack(swept) => self.step_clock_back(swept),
             Input::Applied { upto, replies } => self.on_applied(upto, replies),
             Input::Flushed { upto } => self.on_flushed(upto),
             Input::ChangeConfig { request, change } => self.propose_change(request, change),
@@ -386,7 +386,7 @@ impl Replica {
 
     /// Replies with `outcome`, if the input is a request.
     fn reject(&mut self, input: &Input, outcome: Outcome) {
-        if let Some(request) = request_of(input) {
+        if let Some(request) = request_id_of(input) {
             self.reply(request, outcome);
         }
     }
@@ -412,8 +412,8 @@ impl Replica {
     /// unreachable until the next tick. If every tick is late, timeouts still fire.
     fn detect_pause(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let is_late =
-            now_ms >= self.last_tick_ms + PAUSE_THRESHOLD_HEARTBEATS * self.options.heartbeat_ms;
+        let is_late = now_ms
+            >= self.last_tick_ms + PAUSE_THRESHOLD_HEARTBEATS * self.options.heartbeat_interval_ms;
         self.was_paused = is_late && !self.was_paused && !self.is_sole_voter();
         self.last_tick_ms = now_ms;
     }
@@ -444,7 +444,7 @@ impl Replica {
     fn fail(&mut self) {
         self.step_down("its storage has failed");
         self.abandon_undecided();
-        self.reads.drop_all(&mut self.out);
+        self.reads.reject_all(&mut self.out);
         self.records.clear();
         self.is_terminated = true;
     }
@@ -471,9 +471,9 @@ impl Replica {
     }
 
     /// The time one election timeout ago. A peer that has been silent since then is unreachable.
-    fn silence_cutoff_ms(&self) -> u64 {
+    fn liveness_cutoff_ms(&self) -> u64 {
         let now_ms = self.now.monotonic_ms;
-        now_ms.saturating_sub(self.options.election_ms)
+        now_ms.saturating_sub(self.options.election_timeout_ms)
     }
 
     /// Appends an entry to the local log. The next flush sends it to the followers.
@@ -481,7 +481,7 @@ impl Replica {
         if let Some(next) = entry.configuration() {
             self.must_sync |= !next.has_same_voters(self.log.configuration());
         }
-        self.follow_step_back(&entry);
+        self.apply_clock_step_back(&entry);
         self.record(Record::Entry(Arc::clone(&entry)));
         let config_index = self.log.config_index();
         self.log.push(entry);
@@ -522,7 +522,7 @@ impl Replica {
     }
 }
 
-pub(super) fn request_of(input: &Input) -> Option<RequestId> {
+pub(super) fn request_id_of(input: &Input) -> Option<RequestId> {
     match input {
         Input::Propose { request, .. }
         | Input::PauseWrites { request }

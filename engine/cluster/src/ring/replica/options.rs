@@ -11,11 +11,11 @@ pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
 pub struct Options {
     /// A leader's heartbeat interval. All leaders on a node send their heartbeats at the same time, so that they share
     /// packets.
-    pub heartbeat_ms: u64,
+    pub heartbeat_interval_ms: u64,
     /// The election timeout. A follower without a leader campaigns after a random time between this and twice this, plus a
     /// quarter of this for each voter that is preferred to it as leader. A leader steps down after this long without a
     /// quorum.
-    pub election_ms: u64,
+    pub election_timeout_ms: u64,
     /// A leader steps down if its own append is not durable within this time.
     pub append_timeout_ms: u64,
     /// A read is rejected if it is not confirmed within this time. The client may retry it on another node.
@@ -23,17 +23,17 @@ pub struct Options {
     /// The size of the applied entries that are retained in memory for lagging followers.
     pub retained_bytes: usize,
     /// The maximum size of uncommitted entries.
-    pub uncommitted_bytes: usize,
+    pub max_uncommitted_bytes: usize,
     /// The maximum size of the committed entries that a follower has been sent but has not applied. The same amount is
     /// retained in memory for a follower that is receiving a snapshot.
-    pub unapplied_bytes: usize,
+    pub max_unapplied_bytes: usize,
     /// The size of the records that one scrub (consistency check) compares across replicas.
     pub scrub_bytes: u64,
     /// Whether commits are announced to followers immediately, because they serve clients. Needs semantics version 4
     /// (release 0.2.0) on every member.
     pub announces_commits: bool,
     /// The maximum size of the entries in one message.
-    pub message_bytes: usize,
+    pub max_message_bytes: usize,
     /// The maximum number of append messages in flight to one follower.
     pub max_inflight: usize,
     /// A leader hands over if its clock differs from the members' median by more than this.
@@ -62,23 +62,23 @@ impl Options {
 
     /// The extra time allowed for transferring a message of this size.
     pub fn transfer_ms(&self, bytes: u64) -> u64 {
-        (bytes / BYTES_PER_HEARTBEAT as u64).saturating_mul(self.heartbeat_ms)
+        (bytes / BYTES_PER_HEARTBEAT as u64).saturating_mul(self.heartbeat_interval_ms)
     }
 }
 
 impl Default for Options {
     fn default() -> Self {
         Self {
-            heartbeat_ms: 100,
-            election_ms: 400,
+            heartbeat_interval_ms: 100,
+            election_timeout_ms: 400,
             append_timeout_ms: 400,
             read_timeout_ms: 2_000,
             retained_bytes: 1 << 20,
-            uncommitted_bytes: 16 << 20,
-            unapplied_bytes: 16 << 20,
+            max_uncommitted_bytes: 16 << 20,
+            max_unapplied_bytes: 16 << 20,
             scrub_bytes: 8 << 20,
             announces_commits: false,
-            message_bytes: 256 << 10,
+            max_message_bytes: 256 << 10,
             max_inflight: 64,
             max_skew_ms: 500,
             trace: false,

@@ -40,15 +40,15 @@ impl Replica {
             term: self.state.term,
             body,
         };
-        let append = if self.has_buffered_state() {
+        let append = if self.has_buffered_hard_state() {
             self.appends.next()
         } else {
-            self.state_append
+            self.hard_state_append_seq
         };
         if self.appends.is_persisted(append) || self.has_mutation(Mutation::CountUnsynced) {
             self.send_message(message);
         } else if self.is_read_only {
-            self.send_unpersisted(message);
+            self.send_in_unpersisted_term(message);
         } else {
             self.appends.defer(append, message);
         }
@@ -59,12 +59,12 @@ impl Replica {
     }
 
     /// Logs the current hard state, with an fsync.
-    pub(super) fn record_state(&mut self) {
+    pub(super) fn record_hard_state(&mut self) {
         self.must_sync = true;
         self.record(Record::HardState(self.state));
     }
 
-    fn has_buffered_state(&self) -> bool {
+    fn has_buffered_hard_state(&self) -> bool {
         let is_state = |record: &Record| matches!(record, Record::HardState(_));
         self.records.iter().any(is_state)
     }
@@ -73,14 +73,14 @@ impl Replica {
         if self.records.is_empty() {
             return;
         }
-        let has_state = self.has_buffered_state();
+        let has_state = self.has_buffered_hard_state();
         let records = std::mem::take(&mut self.records);
         // The meta range is always fsynced, regardless of the data ranges' durability settings.
         let synced = std::mem::take(&mut self.must_sync) || self.id == META;
         let last = self.log.last().index;
         let append = self.appends.begin(last, self.now.monotonic_ms);
         if has_state {
-            self.state_append = append;
+            self.hard_state_append_seq = append;
         }
         self.out.push(Effect::Append {
             append,

@@ -68,7 +68,7 @@ impl Replica {
     }
 
     fn try_grant(&mut self, now: Now) -> Option<Ownership> {
-        if !self.may_read_unconfirmed() || !self.log.configuration().learners.is_empty() {
+        if !self.can_read_without_quorum_check() || !self.log.configuration().learners.is_empty() {
             return None;
         }
         let Role::Leader(leadership) = &self.role else {
@@ -95,10 +95,10 @@ impl Replica {
 
     /// Ends the Raft bypass. All entries that the driver has logged must have been applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
-        self.with_checks(|replica| replica.continue_after(ownership));
+        self.with_checks(|replica| replica.resume_after_bypass(ownership));
     }
 
-    fn continue_after(&mut self, ownership: &Ownership) {
+    fn resume_after_bypass(&mut self, ownership: &Ownership) {
         // Reads may have advanced the replica's own clock in the meantime.
         let later = (self.clock).filter(|clock| clock.time_ms > ownership.clock.time_ms);
         self.clock = later.or(Some(ownership.clock));

@@ -23,9 +23,9 @@ impl Replica {
         if is_read_only {
             self.deferred_message = None;
             self.abandon_writes();
-            self.reads.drop_waiting(&mut self.out);
+            self.reads.reject_awaiting_apply(&mut self.out);
             self.disk.read_only_since_ms = self.now.monotonic_ms;
-            if !self.may_read_unconfirmed() && self.is_only_member() {
+            if !self.can_read_without_quorum_check() && self.is_only_member() {
                 // No other log can replace these entries, so they need not wait for an election.
                 self.commit_upto(self.appends.stored());
             }
@@ -48,17 +48,17 @@ impl Replica {
     /// Disks of the same size fill up together, so only followers that have reported free space since this replica ran out
     /// count. A successor that loses the election would be left in a newer term, without a leader.
     pub(super) fn hand_over_if_electable(&mut self) {
-        if self.can_others_elect(self.disk.read_only_since_ms) {
+        if self.peers_form_election_quorum(self.disk.read_only_since_ms) {
             self.hand_over(None);
         }
     }
 
     /// Whether the other replicas that have reported after `after_ms` form an election quorum.
-    fn can_others_elect(&self, after_ms: u64) -> bool {
+    fn peers_form_election_quorum(&self, after_ms: u64) -> bool {
         let Role::Leader(leadership) = &self.role else {
             return false;
         };
-        let since_ms = self.silence_cutoff_ms();
+        let since_ms = self.liveness_cutoff_ms();
         let is_in_newer_term = |member: Member| {
             let follower = leadership.followers.get(&member.node);
             follower.is_some_and(|follower| follower.newer_term_seen_ms >= Some(since_ms))
@@ -78,7 +78,7 @@ impl Replica {
         };
         let is_detached = |member: Member| {
             (leadership.followers.get(&member.node)).is_some_and(|peer| {
-                peer.eligibility == Eligibility::ReachedByOthers && peer.nonce.is_none()
+                peer.eligibility == Eligibility::IndirectlyReachable && peer.nonce.is_none()
             })
         };
         let counts = |member| can_vote(member) || is_detached(member);
@@ -92,7 +92,7 @@ impl Replica {
         if !self.is_read_only {
             return Ok(());
         }
-        if self.can_others_elect(0) {
+        if self.peers_form_election_quorum(0) {
             return Err(Outcome::NotLeader(None));
         }
         Err(Outcome::Rejected(Rejection::ReadOnly))
@@ -112,7 +112,7 @@ impl Replica {
             _ => self.log.last().index,
         };
         self.is_read_only
-            && !self.may_read_unconfirmed()
+            && !self.can_read_without_quorum_check()
             && self.is_only_member()
             && self.applied.index >= last_write()
     }
@@ -151,7 +151,7 @@ impl Replica {
     }
 
     /// Returns the prefix of a leader's entries that the local log already has.
-    pub(super) fn present_prefix<'a>(&self, entries: &'a [Arc<Entry>]) -> &'a [Arc<Entry>] {
+    pub(super) fn already_logged_prefix<'a>(&self, entries: &'a [Arc<Entry>]) -> &'a [Arc<Entry>] {
         let is_present = |entry: &&Arc<Entry>| {
             let is_evicted = entry.index <= self.log.base().index;
             is_evicted || self.log.term_at(entry.index) == Some(entry.term)
@@ -161,7 +161,7 @@ impl Replica {
 
     /// Sends a message in a term that cannot currently be persisted. Only read index requests, and append responses stripped
     /// of their acknowledgements, are sent; the latter stop the leader from sending entries. All other messages are dropped.
-    pub(super) fn send_unpersisted(&mut self, mut message: Message) {
+    pub(super) fn send_in_unpersisted_term(&mut self, mut message: Message) {
         match &mut message.body {
             Body::Report(report) => {
                 *report = FollowerReport {

@@ -22,7 +22,7 @@ pub(super) struct ClientReads {
     /// The reads that await a read index from the leader, by token.
     awaiting_index: SortedMap<u64, ReadBatch>,
     /// The token of the read index request that the next flush sends. Until then, further reads join its batch.
-    unsent: Option<u64>,
+    unsent_token: Option<u64>,
     next_token: u64,
 }
 
@@ -37,7 +37,7 @@ struct ReadBatch {
 #[derive(Default)]
 pub(super) struct ReadRounds {
     /// The sequence number of the newest heartbeat round.
-    newest: u64,
+    latest_round: u64,
     /// Whether a read waits for a heartbeat round that has not started.
     needs_round: bool,
     pending: VecDeque<PendingRead>,
@@ -67,14 +67,14 @@ impl ClientReads {
         Self {
             awaiting_apply: SortedMap::new(),
             awaiting_index: SortedMap::new(),
-            unsent: None,
+            unsent_token: None,
             next_token: first_token,
         }
     }
 
     /// Whether any read waits for entries to be applied, and whether any waits for a read index.
     #[cfg(not(target_os = "unknown"))]
-    pub(super) fn are_pending(&self) -> (bool, bool) {
+    pub(super) fn awaits_apply_and_read_index(&self) -> (bool, bool) {
         let awaits_apply = !self.awaiting_apply.is_empty();
         (awaits_apply, !self.awaiting_index.is_empty())
     }
@@ -105,7 +105,7 @@ impl ClientReads {
     }
 
     /// Rejects the reads that wait for entries to be applied, so that their clients try another replica.
-    pub(super) fn drop_waiting(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn reject_awaiting_apply(&mut self, out: &mut Vec<Effect>) {
         let waiting = std::mem::take(&mut self.awaiting_apply);
         for request in waiting.into_values().flatten() {
             let outcome = Outcome::NotLeader(None);
@@ -113,8 +113,8 @@ impl ClientReads {
         }
     }
 
-    pub(super) fn drop_all(&mut self, out: &mut Vec<Effect>) {
-        self.drop_waiting(out);
+    pub(super) fn reject_all(&mut self, out: &mut Vec<Effect>) {
+        self.reject_awaiting_apply(out);
         let batches = std::mem::take(&mut self.awaiting_index).into_values();
         for request in batches.flat_map(|batch| batch.requests) {
             let outcome = Outcome::NotLeader(None);
@@ -124,8 +124,8 @@ impl ClientReads {
 }
 
 impl ReadRounds {
-    pub(super) fn newest(&self) -> u64 {
-        self.newest
+    pub(super) fn latest_round(&self) -> u64 {
+        self.latest_round
     }
 
     pub(super) fn local_requests(&self) -> Vec<RequestId> {
@@ -147,7 +147,7 @@ impl ReadRounds {
     /// Whether the reads are in order, each with a committed index and a heartbeat round that has begun or is due.
     #[cfg(not(target_os = "unknown"))]
     pub(super) fn is_consistent(&self, commit: Index) -> bool {
-        let max_round = self.newest + u64::from(self.needs_round);
+        let max_round = self.latest_round + u64::from(self.needs_round);
         self.pending.iter().is_sorted_by_key(|read| read.round)
             && (self.pending.iter())
                 .all(|read| read.round <= max_round && read.index <= Some(commit))
@@ -160,12 +160,12 @@ impl ReadRounds {
     /// Starts a heartbeat round, whose responses confirm leadership for all waiting reads. Every heartbeat starts one.
     pub(super) fn begin(&mut self) {
         self.needs_round = false;
-        self.newest += 1;
+        self.latest_round += 1;
     }
 
     /// Whether reads still wait for responses to a heartbeat round that has begun.
     fn is_in_progress(&self) -> bool {
-        matches!(self.pending.front(), Some(read) if read.round <= self.newest)
+        matches!(self.pending.front(), Some(read) if read.round <= self.latest_round)
     }
 }
 
@@ -191,7 +191,9 @@ impl Replica {
     }
 
     fn read_weak(&mut self, request: RequestId) {
-        let since_seen_ms = self.following.since_leader_seen_ms(self.now.monotonic_ms);
+        let since_seen_ms = self
+            .follower_state
+            .since_leader_seen_ms(self.now.monotonic_ms);
         let behind_ms = if self.is_leader() { 0 } else { since_seen_ms };
         let outcome = Outcome::Read {
             index: self.applied.index,
@@ -211,12 +213,12 @@ impl Replica {
         if self.is_leader() {
             return self.start_read(Requester::Client(request), None, min_replicas);
         }
-        if self.following.leader().is_none() {
+        if self.follower_state.leader().is_none() {
             return self.reply(request, Outcome::NotLeader(None));
         }
-        let unsent =
-            (self.reads.unsent).and_then(|token| self.reads.awaiting_index.get_mut(&token));
-        if let Some(batch) = unsent.filter(|batch| batch.min_replicas == min_replicas) {
+        let unsent_token =
+            (self.reads.unsent_token).and_then(|token| self.reads.awaiting_index.get_mut(&token));
+        if let Some(batch) = unsent_token.filter(|batch| batch.min_replicas == min_replicas) {
             return batch.requests.push(request);
         }
         self.flush_read_batch();
@@ -228,12 +230,12 @@ impl Replica {
             since_ms: self.now.monotonic_ms,
         };
         self.reads.awaiting_index.insert(token, batch);
-        self.reads.unsent = Some(token);
+        self.reads.unsent_token = Some(token);
     }
 
     /// Sends the read index request for the current batch of reads.
     pub(super) fn flush_read_batch(&mut self) {
-        if let Some(token) = self.reads.unsent.take() {
+        if let Some(token) = self.reads.unsent_token.take() {
             self.request_read_index(token);
         }
     }
@@ -258,7 +260,7 @@ impl Replica {
 
     /// Resends all outstanding read index requests. The leader may have changed, but a new leader's index is equally valid.
     pub(super) fn resend_read_requests(&mut self) {
-        self.reads.unsent = None;
+        self.reads.unsent_token = None;
         let tokens: Vec<u64> = self.reads.awaiting_index.keys().copied().collect();
         for token in tokens {
             self.request_read_index(token);
@@ -280,7 +282,7 @@ impl Replica {
             return;
         };
         let read = PendingRead {
-            round: leadership.read_rounds.newest + 1,
+            round: leadership.read_rounds.latest_round + 1,
             index: (self.commit >= leadership.term_start).then_some(self.commit),
             requester,
             confirmer,
@@ -328,7 +330,8 @@ impl Replica {
         let configuration = self.log.configuration();
         let suffices = |follower: &&FollowerProgress| {
             let responds = |member| member == self.me || member == follower.member;
-            follower.can_acknowledge() && configuration.confirms_leader(min_replicas, responds)
+            follower.can_acknowledge()
+                && configuration.has_leadership_confirmation_quorum(min_replicas, responds)
         };
         let candidates = leadership.followers.values().filter(suffices);
         let best = candidates.max_by_key(|follower| follower.round)?;
@@ -382,17 +385,17 @@ impl Replica {
             (Requester::Replica(member, token), index) => {
                 self.send(member, Body::ReadIndexResponse { token, index })
             }
-            (Requester::Client(request), Some(index)) => self.read_at(request, index),
+            (Requester::Client(request), Some(index)) => self.read_when_applied(request, index),
             (Requester::Client(request), None) => self.reply(request, Outcome::NotLeader(None)),
         }
     }
 
     /// Lets a client read once the entries up to `index` are applied locally.
-    fn read_at(&mut self, request: RequestId, index: Index) {
+    fn read_when_applied(&mut self, request: RequestId, index: Index) {
         // A replica without a configuration awaits its first snapshot, which may take hours.
         let is_empty = self.log.configuration().voters.members.is_empty();
         if is_empty || self.is_apply_blocked(index) {
-            return self.reply(request, Outcome::NotLeader(self.following.leader()));
+            return self.reply(request, Outcome::NotLeader(self.follower_state.leader()));
         }
         if index <= self.applied.index {
             let behind_ms = None;
@@ -426,7 +429,7 @@ impl Replica {
         }
         for request in batch.requests {
             match index {
-                Some(index) => self.read_at(request, index),
+                Some(index) => self.read_when_applied(request, index),
                 None => self.reply(request, Outcome::NotLeader(None)),
             }
         }
@@ -437,7 +440,7 @@ impl Replica {
     pub(super) fn advance_log_time(&mut self, request: RequestId) {
         let time_ms = self.entry_time_ms();
         if !self.is_leader() {
-            return self.reply(request, Outcome::NotLeader(self.following.leader()));
+            return self.reply(request, Outcome::NotLeader(self.follower_state.leader()));
         }
         if let Some(successor) = self.campaigning_successor() {
             return self.reply(request, Outcome::NotLeader(Some(successor)));
@@ -456,6 +459,6 @@ impl Replica {
         } else {
             self.append(Content::NoOp).index
         };
-        self.read_at(request, index);
+        self.read_when_applied(request, index);
     }
 }

@@ -23,13 +23,13 @@ impl Replica {
             return self.reply(request, Outcome::Rejected(rejection));
         }
         self.step_down("it is made the whole range");
-        self.following = FollowerState::new(None);
+        self.follower_state = FollowerState::new(None);
         let last = self.log.last();
         self.trace(|| Event::Recovered { last });
         let skipped = MIN_SKIPPED_TERMS + self.rng.below(MIN_SKIPPED_TERMS);
         self.set_vote(self.state.term + skipped, Some(self.me.node));
         (self.state.may_have_lost_entries, self.state.has_diverged) = (false, false);
-        self.record_state();
+        self.record_hard_state();
         // The entry shares an append with the vote, and takes effect first, so no other node's vote is needed.
         self.push(Arc::new(Entry {
             term: self.state.term,

@@ -59,7 +59,7 @@ impl Replica {
 
     /// Notifies a follower of a commit that no append message has carried, if the follower is waiting for it.
     fn announce_commit(&mut self, node: NodeId) {
-        let (upto, window) = (self.commit, self.options.unapplied_bytes);
+        let (upto, window) = (self.commit, self.options.max_unapplied_bytes);
         // While entries are uncommitted, another commit follows soon.
         let is_due = self.options.announces_commits && upto == self.log.last().index;
         let has_stale_commit = |follower: &&mut FollowerProgress| {
@@ -90,8 +90,9 @@ impl Replica {
 
     /// Sends the periodic heartbeat. Followers that are receiving and acknowledging entries are skipped: when all ranges
     /// are busy, their simultaneous heartbeats would only delay writes.
-    pub(super) fn regular_heartbeat(&mut self) {
-        let since_ms = (self.now.monotonic_ms).saturating_sub(self.options.heartbeat_ms / 2);
+    pub(super) fn send_periodic_heartbeat(&mut self) {
+        let since_ms =
+            (self.now.monotonic_ms).saturating_sub(self.options.heartbeat_interval_ms / 2);
         let Role::Leader(leadership) = &self.role else {
             return;
         };
@@ -105,8 +106,8 @@ impl Replica {
     }
 
     fn broadcast_heartbeat(&mut self, needs_heartbeat: impl Fn(&FollowerProgress) -> bool) {
-        let intervals = self.now.monotonic_ms / self.options.heartbeat_ms;
-        let next_ms = (intervals + 1) * self.options.heartbeat_ms;
+        let intervals = self.now.monotonic_ms / self.options.heartbeat_interval_ms;
+        let next_ms = (intervals + 1) * self.options.heartbeat_interval_ms;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
@@ -114,7 +115,7 @@ impl Replica {
         let is_regular = leadership.next_heartbeat_ms <= self.now.monotonic_ms;
         leadership.next_heartbeat_ms = next_ms;
         leadership.read_rounds.begin();
-        let round = leadership.read_rounds.newest();
+        let round = leadership.read_rounds.latest_round();
         for node in self.follower_ids() {
             self.exchange_clocks(node, round);
             if is_regular {
@@ -133,7 +134,7 @@ impl Replica {
     /// Retransmits unacknowledged entries, but only to followers that respond to heartbeats. An unreachable follower would
     /// otherwise be sent a growing backlog at every heartbeat.
     fn retransmit_if_stalled(&mut self, node: NodeId) {
-        let since_ms = self.silence_cutoff_ms();
+        let since_ms = self.liveness_cutoff_ms();
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
@@ -175,29 +176,29 @@ impl Replica {
 
     /// Sends a follower its missing entries, up to the limit on messages in flight.
     fn send_entries(&mut self, node: NodeId) {
-        while let Some((next, max_bytes)) = self.next_message(node) {
+        while let Some((next, max_bytes)) = self.next_append_bounds(node) {
             let Some(previous) = self.log.id_at(next - 1) else {
                 return self.read_log(node, max_bytes);
             };
             let entries = self.log.slice(next, self.log.last().index, max_bytes);
-            self.send_next(node, previous, entries);
+            self.send_next_append(node, previous, entries);
         }
     }
 
     /// Returns the first index and the maximum size of the next append message, if one may be sent now.
-    pub(super) fn next_message(&self, node: NodeId) -> Option<(Index, usize)> {
+    pub(super) fn next_append_bounds(&self, node: NodeId) -> Option<(Index, usize)> {
         let follower = self.follower(node)?;
         let may_send = match follower.mode {
             ReplicationMode::Probe { sent } => !sent,
             ReplicationMode::Stream => {
                 follower.next <= self.log.last().index
                     && follower.inflight.len() < self.options.max_inflight
-                    && !(follower.unapplied).is_full(self.options.unapplied_bytes, self.commit)
+                    && !(follower.unapplied).is_full(self.options.max_unapplied_bytes, self.commit)
             }
             ReplicationMode::Snapshot(_) => false,
         };
         // Once the learner budget is exhausted, a learner gets only heartbeats until a later flush.
-        let max_bytes = self.options.message_bytes;
+        let max_bytes = self.options.max_message_bytes;
         let max_bytes = match self.log.configuration().is_voter(node) {
             true => max_bytes,
             false => max_bytes.min(self.learner_budget.remaining),
@@ -205,7 +206,12 @@ impl Replica {
         (may_send && !follower.is_read_only && max_bytes > 0).then_some((follower.next, max_bytes))
     }
 
-    pub(super) fn send_next(&mut self, node: NodeId, previous: LogId, entries: Vec<Arc<Entry>>) {
+    pub(super) fn send_next_append(
+        &mut self,
+        node: NodeId,
+        previous: LogId,
+        entries: Vec<Arc<Entry>>,
+    ) {
         let last = entries.last().map_or(previous, |entry| entry.id());
         let bytes: usize = entries.iter().map(|entry| entry.bytes()).sum();
         if !self.log.configuration().is_voter(node) {
@@ -233,7 +239,7 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        let round = leadership.read_rounds.newest();
+        let round = leadership.read_rounds.latest_round();
         let Some(follower) = leadership.followers.get_mut(&node) else {
             return;
         };
@@ -267,7 +273,7 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let round = leadership.read_rounds.newest();
+        let round = leadership.read_rounds.latest_round();
         let Some(follower) = self.follower_mut(from.node) else {
             return;
         };
@@ -371,11 +377,11 @@ impl Replica {
 
     /// Advances the commit index to what a quorum has stored, if that entry is from the current term (rule 3).
     pub(super) fn advance_commit(&mut self) {
-        let own = self.own_stored();
+        let own = self.local_durable_index();
         let Role::Leader(leadership) = &self.role else {
             return;
         };
-        let stored = |member: Member| self.stored_by(leadership, member, own);
+        let stored = |member: Member| self.durable_index_of(leadership, member, own);
         // The leader must have stored what it commits, even if the configuration excludes it.
         let upto = self.log.configuration().committed_index(stored).min(own);
         let upto = if self.has_mutation(Mutation::ApplyUncommitted) {
@@ -394,14 +400,19 @@ impl Replica {
     }
 
     /// The index up to which this replica's own log is durable.
-    pub(super) fn own_stored(&self) -> Index {
+    pub(super) fn local_durable_index(&self) -> Index {
         if self.has_mutation(Mutation::CountUnsynced) {
             return self.log.last().index;
         }
         self.appends.stored()
     }
 
-    pub(super) fn stored_by(&self, leadership: &Leadership, member: Member, own: Index) -> Index {
+    pub(super) fn durable_index_of(
+        &self,
+        leadership: &Leadership,
+        member: Member,
+        own: Index,
+    ) -> Index {
         if member == self.me {
             return own;
         }

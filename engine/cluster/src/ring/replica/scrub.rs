@@ -35,7 +35,7 @@ pub(super) struct ScrubState {
 /// The digests that the leader has received.
 pub(super) struct ScrubDigests {
     at: Index,
-    until_ms: u64,
+    deadline_ms: u64,
     digests: SortedMap<NodeId, u64>,
     /// The key at which the leader's span ended.
     next: Bytes,
@@ -43,7 +43,8 @@ pub(super) struct ScrubDigests {
 
 impl Replica {
     pub(super) fn scrub(&mut self) {
-        let until_ms = self.now.monotonic_ms + OWN_DIGEST_WAIT_TIMEOUTS * self.options.election_ms;
+        let deadline_ms =
+            self.now.monotonic_ms + OWN_DIGEST_WAIT_TIMEOUTS * self.options.election_timeout_ms;
         let may_append = self.campaigning_successor().is_none() && !self.is_read_only;
         let is_ready = self.leadership().is_some_and(|leadership| {
             leadership.scrub_digests.is_none() && self.commit >= leadership.term_start
@@ -63,7 +64,7 @@ impl Replica {
         if let Role::Leader(leadership) = &mut self.role {
             leadership.scrub_digests = Some(ScrubDigests {
                 at: at.index,
-                until_ms,
+                deadline_ms,
                 digests: SortedMap::new(),
                 next: Bytes::new(),
             });
@@ -110,8 +111,8 @@ impl Replica {
         };
         if let Role::Leader(leadership) = &mut self.role {
             if let Some(scrub) = &mut leadership.scrub_digests {
-                scrub.until_ms =
-                    self.now.monotonic_ms + PEER_DIGEST_WAIT_TIMEOUTS * self.options.election_ms;
+                scrub.deadline_ms = self.now.monotonic_ms
+                    + PEER_DIGEST_WAIT_TIMEOUTS * self.options.election_timeout_ms;
                 scrub.next = next;
             }
             return self.record_digest(self.me.node, at, digest);
@@ -147,7 +148,7 @@ impl Replica {
         };
         let is_complete = |scrub: &mut ScrubDigests| {
             let has_reported = |member: &Member| scrub.digests.contains_key(&member.node);
-            scrub.until_ms <= now_ms || members.iter().all(has_reported)
+            scrub.deadline_ms <= now_ms || members.iter().all(has_reported)
         };
         let Some(ScrubDigests {
             at, digests, next, ..
@@ -185,7 +186,7 @@ impl Replica {
 
     /// Gives up leadership because the leader's own state differs. The next leader replaces this replica.
     fn step_down_on_mismatch(&mut self) {
-        if self.log.configuration().writes_survive() {
+        if self.log.configuration().writes_survive_failover() {
             // The leader must stop serving reads immediately, so it does not wait for the successor to catch up.
             let successor = self.best_successor().and_then(|node| self.follower(node));
             if let Some(successor) = successor.map(|follower| follower.member) {
@@ -199,7 +200,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn handle_replace(&mut self, at: Index) {
+    pub(super) fn handle_scrub_mismatch(&mut self, at: Index) {
         let reported = self.scrubs.reported.take_if(|id| id.index == at);
         let is_current_term = reported.is_some_and(|id| id.term == self.state.term);
         if is_current_term && !self.is_leader() && !self.state.has_diverged {

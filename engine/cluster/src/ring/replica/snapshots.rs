@@ -20,7 +20,7 @@ const RESEND_INTERVAL_HEARTBEATS: u32 = 20;
 
 /// The number of heartbeats without progress after which the transfer is abandoned. A follower that returns earlier resumes
 /// it.
-pub(super) const TIMEOUT_HEARTBEATS: u32 = 600;
+pub(super) const SNAPSHOT_TIMEOUT_HEARTBEATS: u32 = 600;
 
 /// A snapshot that is being sent to a follower.
 pub(super) struct OutgoingSnapshot {
@@ -29,11 +29,11 @@ pub(super) struct OutgoingSnapshot {
     pub from: Index,
     head: Option<SnapshotHeader>,
     /// The next snapshot part that the follower expects.
-    expected: u64,
+    next_expected_part: u64,
     /// The next snapshot part to send.
     next: u64,
     /// The highest part number that is known to exist.
-    last_known: u64,
+    last_known_part: u64,
     is_reading: bool,
     /// The number of heartbeats since the last progress.
     idle_heartbeats: u32,
@@ -44,8 +44,9 @@ pub(super) struct OutgoingSnapshot {
 impl OutgoingSnapshot {
     /// Whether a large snapshot part may still be in transit. Resending it would only delay it.
     fn has_large_part_in_transit(&self, now_ms: u64) -> bool {
-        self.large_part
-            .is_some_and(|(number, until_ms)| self.expected <= number && now_ms < until_ms)
+        self.large_part.is_some_and(|(number, until_ms)| {
+            self.next_expected_part <= number && now_ms < until_ms
+        })
     }
 
     /// Extends the timeout of a large snapshot part in proportion to its size. Retransmissions get no extension, so that a
@@ -77,9 +78,9 @@ impl Replica {
             id,
             from,
             head: None,
-            expected: 0,
+            next_expected_part: 0,
             next: 0,
-            last_known: 0,
+            last_known_part: 0,
             is_reading: false,
             idle_heartbeats: 0,
             large_part: None,
@@ -131,7 +132,8 @@ impl Replica {
             return;
         };
         let number = outgoing.next;
-        let is_due = number <= outgoing.last_known && number < outgoing.expected + window;
+        let is_due =
+            number <= outgoing.last_known_part && number < outgoing.next_expected_part + window;
         if is_due && !outgoing.is_reading && outgoing.head.is_some() {
             outgoing.is_reading = true;
             self.out.push(Effect::SnapshotRead { id, number });
@@ -145,7 +147,7 @@ impl Replica {
             return;
         };
         outgoing.is_reading = false;
-        outgoing.last_known = outgoing.last_known.max(number + u64::from(!last));
+        outgoing.last_known_part = outgoing.last_known_part.max(number + u64::from(!last));
         if let Some(head) = outgoing.head.clone().filter(|_| number == outgoing.next) {
             outgoing.next += 1;
             outgoing.extend_timeout(number, now_ms, transfer_ms);
@@ -161,7 +163,7 @@ impl Replica {
         self.read_next_part(id);
     }
 
-    pub(super) fn handle_part_ack(&mut self, from: Member, id: u64, next: u64) {
+    pub(super) fn handle_snapshot_part_ack(&mut self, from: Member, id: u64, next: u64) {
         let now_ms = self.now.monotonic_ms;
         if let Some(follower) = self.follower_mut(from.node) {
             follower.last_seen_ms = Some(now_ms);
@@ -169,16 +171,16 @@ impl Replica {
         let Some((_, outgoing)) = self.outgoing(id).filter(|(member, _)| *member == from) else {
             return;
         };
-        if next > outgoing.expected && next <= outgoing.last_known {
+        if next > outgoing.next_expected_part && next <= outgoing.last_known_part {
             outgoing.next = outgoing.next.max(next);
-        } else if next < outgoing.expected && outgoing.idle_heartbeats > 1 {
+        } else if next < outgoing.next_expected_part && outgoing.idle_heartbeats > 1 {
             // The follower has lost snapshot parts. While the transfer makes progress, a lower number is only a delayed
             // acknowledgement.
             outgoing.next = next;
         } else {
             return;
         }
-        (outgoing.expected, outgoing.idle_heartbeats) = (next, 0);
+        (outgoing.next_expected_part, outgoing.idle_heartbeats) = (next, 0);
         self.read_next_part(id);
     }
 
@@ -200,14 +202,14 @@ impl Replica {
             }
             outgoing.idle_heartbeats += 1;
             let idle = outgoing.idle_heartbeats;
-            if idle >= TIMEOUT_HEARTBEATS {
+            if idle >= SNAPSHOT_TIMEOUT_HEARTBEATS {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
                 // The next attempt waits until the follower responds to a heartbeat.
                 follower.mode = ReplicationMode::Probe { sent: true };
             } else if idle == FIRST_RESEND_HEARTBEATS
                 || idle.is_multiple_of(RESEND_INTERVAL_HEARTBEATS)
             {
-                outgoing.next = outgoing.expected;
+                outgoing.next = outgoing.next_expected_part;
                 resend.push(outgoing.id);
             }
         }

@@ -11,7 +11,7 @@ use crate::ring::ids::Index;
 use trilith_redis::command::Reply;
 
 /// How long to wait for a successor, in election timeouts.
-const MAX_WAIT_TIMEOUTS: u64 = 5;
+const SUCCESSOR_WAIT_ELECTION_TIMEOUTS: u64 = 5;
 
 /// A batch of writes whose entries may or may not be committed.
 pub(super) struct UndecidedWrite {
@@ -22,7 +22,8 @@ pub(super) struct UndecidedWrite {
 impl Replica {
     /// Takes over the writes that were pending in a term that this replica led.
     pub(super) fn track_undecided(&mut self, writes: PendingWrites) {
-        let deadline_ms = self.now.monotonic_ms + MAX_WAIT_TIMEOUTS * self.options.election_ms;
+        let deadline_ms = self.now.monotonic_ms
+            + SUCCESSOR_WAIT_ELECTION_TIMEOUTS * self.options.election_timeout_ms;
         for pending in writes.pending {
             let configuration = self.log.configuration();
             // An applied entry may not yet be on all required replicas, which only a leader can count.
@@ -31,7 +32,7 @@ impl Replica {
                     && configuration.commit_implies_ack(pending.min_replicas));
             // If the quorums allow lost writes, a committed entry may be lost, and an overwritten one may still be
             // committed.
-            let is_decidable = configuration.writes_survive() && commit_suffices;
+            let is_decidable = configuration.writes_survive_failover() && commit_suffices;
             if self.has_mutation(Mutation::RejectPendingWrites) {
                 let outcome = Outcome::Rejected(Rejection::TooFewReplicas);
                 self.reply(pending.request, outcome);
@@ -64,7 +65,7 @@ impl Replica {
         replies: &[(Index, Reply)],
     ) -> Option<Outcome> {
         let configuration = self.log.configuration();
-        while configuration.writes_survive() && !pending.replies.is_complete() {
+        while configuration.writes_survive_failover() && !pending.replies.is_complete() {
             let at = pending.replies.next();
             if at.index > self.applied.index {
                 let is_replaced = self.applied.term > at.term;

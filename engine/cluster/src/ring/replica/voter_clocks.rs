@@ -42,14 +42,14 @@ impl TimeInterval {
         }
     }
 
-    fn is_narrow(self) -> bool {
+    fn is_within_max_skew(self) -> bool {
         !is_ahead(self.latest_ms, self.earliest_ms)
     }
 
     /// The target time of a backward clock step. The lower bound of a wide interval may be due to one member's faulty
     /// clock.
-    pub(super) fn step_back_target_ms(self) -> u64 {
-        match self.is_narrow() {
+    pub(super) fn backward_step_target_ms(self) -> u64 {
+        match self.is_within_max_skew() {
             true => self.earliest_ms,
             false => self.latest_ms,
         }
@@ -83,7 +83,7 @@ impl VoterClocks {
 #[derive(Default)]
 pub(super) struct FollowerClock {
     /// The heartbeat round whose response will be the next clock sample, and the time at which that round began.
-    probe: Option<(u64, u64)>,
+    pending_sample_round: Option<(u64, u64)>,
     sample: Option<Sample>,
     next_report_ms: u64,
 }
@@ -127,7 +127,7 @@ impl Replica {
         if member == self.me {
             return TimeInterval::exactly(self.now.wall_ms);
         }
-        let max_age_ms = MAX_SAMPLE_AGE_TIMEOUTS * self.options.election_ms;
+        let max_age_ms = MAX_SAMPLE_AGE_TIMEOUTS * self.options.election_timeout_ms;
         self.follower(member.node)
             .filter(|follower| follower.member == member)
             .and_then(|follower| follower.clock.sample)
@@ -148,13 +148,13 @@ impl Replica {
         };
         let clocks = &mut leadership.clocks;
         (clocks.majority, clocks.updated_ms) = (majority, now.monotonic_ms);
-        clocks
-            .poll_deadline_ms
-            .take_if(|deadline_ms| majority.is_narrow() || *deadline_ms <= now.monotonic_ms);
+        clocks.poll_deadline_ms.take_if(|deadline_ms| {
+            majority.is_within_max_skew() || *deadline_ms <= now.monotonic_ms
+        });
         if clocks.is_polling() {
             return;
         }
-        if !std::mem::replace(&mut leadership.has_set_clock, true) {
+        if !std::mem::replace(&mut leadership.is_clock_initialized, true) {
             let time_ms = self.fallback_time_ms().min(majority.latest_ms);
             self.clock = Some(ClockReading::new(time_ms.max(majority.earliest_ms), now));
         }
@@ -187,7 +187,8 @@ impl Replica {
         if expected_ms.abs_diff(self.now.wall_ms) <= MAX_CLOCK_SKEW_MS {
             return;
         }
-        leadership.clocks = VoterClocks::polling(self.now.monotonic_ms + self.options.election_ms);
+        leadership.clocks =
+            VoterClocks::polling(self.now.monotonic_ms + self.options.election_timeout_ms);
         for follower in leadership.followers.values_mut() {
             follower.clock = FollowerClock::default();
         }
@@ -198,13 +199,16 @@ impl Replica {
     /// Requests a clock sample from a follower and reports the range's clock to it, if either is due. Called when a
     /// heartbeat round begins.
     pub(super) fn exchange_clocks(&mut self, node: NodeId, round: u64) {
-        let (now_ms, sample_interval_ms) = (self.now.monotonic_ms, self.options.heartbeat_ms / 2);
+        let (now_ms, sample_interval_ms) = (
+            self.now.monotonic_ms,
+            self.options.heartbeat_interval_ms / 2,
+        );
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
         let clock = &mut follower.clock;
         if (clock.sample).is_none_or(|sample| sample.sent_ms + sample_interval_ms <= now_ms) {
-            clock.probe.get_or_insert((round, now_ms));
+            clock.pending_sample_round.get_or_insert((round, now_ms));
         }
         if clock.next_report_ms <= now_ms {
             self.report_clock(node);
@@ -217,7 +221,10 @@ impl Replica {
         let Some(clock) = self.follower_mut(node).map(|follower| &mut follower.clock) else {
             return;
         };
-        let Some((_, sent_ms)) = clock.probe.take_if(|(round, _)| *round <= report.round) else {
+        let Some((_, sent_ms)) = clock
+            .pending_sample_round
+            .take_if(|(round, _)| *round <= report.round)
+        else {
             return;
         };
         clock.sample = Some(Sample {
@@ -229,7 +236,7 @@ impl Replica {
         // A follower that has just started uses its own clock until it receives the range's.
         let is_skewed = report.wall_ms.abs_diff(self.entry_time_ms()) > MAX_CLOCK_SKEW_MS;
         // A follower that responds late may also have received the range's time late, so its copy lags.
-        let is_late = received_ms > sent_ms + self.options.heartbeat_ms;
+        let is_late = received_ms > sent_ms + self.options.heartbeat_interval_ms;
         if is_skewed || is_late {
             self.report_clock(node);
         }
@@ -243,7 +250,7 @@ impl Replica {
     }
 
     fn report_clock(&mut self, node: NodeId) {
-        if !self.is_clock_replicated() || self.own_clock().is_none() {
+        if !self.is_clock_replicated() || self.leader_clock().is_none() {
             return;
         }
         let (time_ms, last) = (self.entry_time_ms(), self.log.last().index);

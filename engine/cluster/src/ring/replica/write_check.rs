@@ -21,7 +21,7 @@ impl Replica {
 
     /// Handles the deferred message, if the hard state is now durable.
     pub(super) fn handle_deferred_message(&mut self) {
-        if !self.is_state_stored() {
+        if !self.is_hard_state_durable() {
             return;
         }
         let Some(message) = self.deferred_message.take() else {
@@ -37,7 +37,7 @@ impl Replica {
     }
 
     /// Whether the current term and vote are durable.
-    pub(super) fn is_state_stored(&self) -> bool {
-        self.records.is_empty() && self.appends.is_persisted(self.state_append)
+    pub(super) fn is_hard_state_durable(&self) -> bool {
+        self.records.is_empty() && self.appends.is_persisted(self.hard_state_append_seq)
     }
 }

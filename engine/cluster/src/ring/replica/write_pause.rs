@@ -23,7 +23,7 @@ pub(super) struct WritePause {
     pub waiting: Vec<Input>,
     pub waiting_bytes: usize,
     /// The arrival time of the oldest waiting request.
-    since_ms: u64,
+    waiting_since_ms: u64,
 }
 
 impl Replica {
@@ -43,7 +43,7 @@ impl Replica {
             draining: Some((request, self.log.last().index)),
             waiting: Vec::new(),
             waiting_bytes: 0,
-            since_ms: self.now.monotonic_ms,
+            waiting_since_ms: self.now.monotonic_ms,
         };
         if let Role::Leader(leadership) = &mut self.role {
             leadership.write_pause = Some(pause);
@@ -76,13 +76,13 @@ impl Replica {
 
     /// Queues a request while write admission is paused. `bytes` is the size of its payloads.
     pub(super) fn defer_write(&mut self, request: RequestId, input: Input, bytes: usize) {
-        let (now_ms, max_bytes) = (self.now.monotonic_ms, self.options.uncommitted_bytes);
+        let (now_ms, max_bytes) = (self.now.monotonic_ms, self.options.max_uncommitted_bytes);
         let Some(pause) = (self.write_pause_mut()).filter(|pause| pause.waiting_bytes <= max_bytes)
         else {
             return self.reply(request, Outcome::Rejected(Rejection::Busy));
         };
         if pause.waiting.is_empty() && pause.draining.is_none() {
-            pause.since_ms = now_ms;
+            pause.waiting_since_ms = now_ms;
         }
         pause.waiting_bytes += bytes;
         pause.waiting.push(input);
@@ -125,7 +125,7 @@ impl Replica {
 
     pub(super) fn expire_write_pause(&mut self) {
         let now_ms = self.now.monotonic_ms;
-        let is_late = |pause: &&mut WritePause| pause.since_ms + MAX_WAIT_MS <= now_ms;
+        let is_late = |pause: &&mut WritePause| pause.waiting_since_ms + MAX_WAIT_MS <= now_ms;
         let Some(pause) = self.write_pause_mut().filter(is_late) else {
             return;
         };

@@ -38,7 +38,7 @@ impl PendingWrites {
     }
 
     /// The time at which the oldest pending write was proposed.
-    pub(super) fn oldest_ms(&self) -> Option<u64> {
+    pub(super) fn oldest_proposed_ms(&self) -> Option<u64> {
         self.pending.front().map(|pending| pending.proposed_ms)
     }
 }
@@ -81,7 +81,7 @@ impl Replica {
     /// Returns the leader's state, or `NotLeader` if this replica does not lead or is about to step down.
     pub(super) fn check_leader(&self) -> Result<&Leadership, Outcome> {
         let Role::Leader(leadership) = &self.role else {
-            return Err(Outcome::NotLeader(self.following.leader()));
+            return Err(Outcome::NotLeader(self.follower_state.leader()));
         };
         if leadership.handover.is_some() {
             return Err(Outcome::NotLeader(self.campaigning_successor()));
@@ -107,7 +107,7 @@ impl Replica {
         let is_late =
             self.now.monotonic_ms >= deadline_ms && !self.has_mutation(Mutation::AppendLate);
         if is_late
-            || leadership.writes.bytes > self.options.uncommitted_bytes
+            || leadership.writes.bytes > self.options.max_uncommitted_bytes
             || self.exceeds_memory_limit()
         {
             return Err(Outcome::Rejected(Rejection::Busy));
@@ -134,8 +134,8 @@ impl Replica {
     fn exceeds_memory_limit(&self) -> bool {
         let options = &self.options;
         let max_bytes =
-            options.uncommitted_bytes + options.unapplied_bytes + options.retained_bytes;
-        self.log.bytes() > max_bytes && !self.log.configuration().writes_survive()
+            options.max_uncommitted_bytes + options.max_unapplied_bytes + options.retained_bytes;
+        self.log.bytes() > max_bytes && !self.log.configuration().writes_survive_failover()
     }
 
     /// Whether a member was seen recently, cannot have lost entries, and accepts new ones.
@@ -217,8 +217,8 @@ impl Replica {
         if applied.peek().is_none() {
             return Vec::new();
         }
-        let (own, configuration) = (self.own_stored(), self.log.configuration());
-        let stored = |member: Member| self.stored_by(leadership, member, own);
+        let (own, configuration) = (self.local_durable_index(), self.log.configuration());
+        let stored = |member: Member| self.durable_index_of(leadership, member, own);
         let by_quorum = configuration.acknowledged_index(0, stored);
         let is_done = |(_, pending): &(usize, &PendingWrite)| {
             let upto = match pending.min_replicas {

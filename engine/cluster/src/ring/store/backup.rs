@@ -167,7 +167,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
     pub async fn next_rdb(&mut self, bytes: usize) -> Result<RdbPart> {
         let mut part = RdbPart::default();
         self.items.next(&mut part, bytes).await?;
-        self.end_part()?;
+        self.pause_scan()?;
         Ok(part)
     }
 
@@ -201,12 +201,12 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             bytes = bytes.saturating_sub(item.key.len() + item.value.len());
             part.push(item);
         }
-        self.end_part()?;
+        self.pause_scan()?;
         Ok(part)
     }
 
     /// Pauses the scan before a possibly long wait, and checks that the pinned replica has not been replaced.
-    fn end_part(&mut self) -> Result<()> {
+    fn pause_scan(&mut self) -> Result<()> {
         self.items.walk.pause();
         let status = self.store.ranges().status(self.range)?;
         match status.generation == self.status.generation {

@@ -15,7 +15,7 @@ const MAX_PAGE_BYTES: u64 = 2 << 20;
 const MAX_PAGE_TIME: Duration = Duration::from_millis(5);
 
 /// Replaces the usual quota error, which states that nothing was written.
-const OVER_QUOTA: Reply = Reply::error(
+const OVER_QUOTA_ERROR: Reply = Reply::error(
     "ERR this read exceeds the memory limit of a request; the rest of its transaction has taken effect; read less at a time",
 );
 
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
         let (mut reply, bytes, pagers) = overlay.run_with_searches(&scope, read).await?;
         overlay.attach(&mut reply, pagers);
         Ok(match reply {
-            reply if reply.is_over_quota() => (OVER_QUOTA, bytes),
+            reply if reply.is_over_quota() => (OVER_QUOTA_ERROR, bytes),
             reply if reply.has_long() => (reply, MAX_PAGE_BYTES),
             reply => (reply, bytes),
         })

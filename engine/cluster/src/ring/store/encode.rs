@@ -37,10 +37,10 @@ fn hard_state(stored: &StoredHardState) -> HardState {
     }
 }
 
-pub(super) fn operation(record: &Record) -> Result<LogOperation> {
+pub(super) fn log_operation(record: &Record) -> Result<LogOperation> {
     Ok(match record {
         Record::Entry(entry) if entry.is_command() && entry.payload().is_empty() => {
-            return Err(super::invalid("a command is never empty"));
+            return Err(super::invalid_error("a command is never empty"));
         }
         Record::Entry(entry) => LogOperation::Append(Arc::clone(entry)),
         Record::HardState(state) => LogOperation::HardState(stored_hard_state(state)),
@@ -63,7 +63,7 @@ pub(super) fn entry_meta(LogId { term, index }: LogId, time_ms: u64) -> EntryMet
 pub(super) fn member_of(stored: &StoredRange) -> Member {
     Member {
         node: NodeId(stored.node),
-        incarnation: LogId::from_number(stored.incarnation),
+        incarnation: LogId::from_u128(stored.incarnation),
     }
 }
 
@@ -71,7 +71,7 @@ pub(super) fn member_of(stored: &StoredRange) -> Member {
 pub(super) fn is_sole_voter(node: u64, incarnation: u128, configuration: &[u8]) -> bool {
     let me = Member {
         node: NodeId(node),
-        incarnation: LogId::from_number(incarnation),
+        incarnation: LogId::from_u128(incarnation),
     };
     Configuration::decode(configuration).is_ok_and(|configuration| configuration.is_sole_voter(me))
 }

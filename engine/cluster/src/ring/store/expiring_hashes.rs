@@ -50,7 +50,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     async fn count_expiring_hashes(&self, range: u16) -> Result<()> {
         let hashes = self.commands().expiring_hashes();
-        let _guard = self.inner.count_lock.acquire().await;
+        let _guard = self.inner.expiring_hash_count_lock.acquire().await;
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
             let status = self.ranges().status(range.into());

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{RangeStore, encode, invalid, span_of};
+use super::{RangeStore, encode, invalid_error, span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::RangeId;
 use crate::ring::message::SnapshotHeader;
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<()> {
         let stored = self.stored_range(range)?;
         let ingest = (self.take_ingest(range, head.id))
-            .ok_or_else(|| invalid("the snapshot's parts are missing"))?;
+            .ok_or_else(|| invalid_error("the snapshot's parts are missing"))?;
         let replacement = Replacement {
             range,
             node: stored.node,

@@ -16,7 +16,7 @@ use trilith_store::sorted::SortedMap;
 #[derive(Default)]
 pub(crate) struct KeyLockTable {
     by_owner: Mutex<SortedMap<u64, KeyLock>>,
-    has_any: AtomicBool,
+    has_locks: AtomicBool,
     released: Signal,
 }
 
@@ -24,13 +24,13 @@ struct KeyLock {
     /// The hashes of the keys, in any database.
     keys: BTreeSet<u64>,
     /// The expiry time of the lease, if the key lock belongs to another node.
-    lease_ms: Option<u64>,
+    lease_deadline_ms: Option<u64>,
 }
 
 impl KeyLockTable {
     #[inline]
-    pub fn has_any(&self) -> bool {
-        self.has_any.load(Relaxed)
+    pub fn has_locks(&self) -> bool {
+        self.has_locks.load(Relaxed)
     }
 
     /// Whether `owner` still has a key lock, in which case the value that it is writing must not be garbage-collected.
@@ -41,44 +41,55 @@ impl KeyLockTable {
     /// The owner of a lock on this key.
     #[inline]
     pub fn owner_of(&self, key: &[u8]) -> Option<u64> {
-        let hash = self.has_any().then(|| hash_key(key))?;
+        let hash = self.has_locks().then(|| hash_key(key))?;
         let locks = self.by_owner.lock();
         let found = locks.iter().find(|(_, lock)| lock.keys.contains(&hash));
         found.map(|(&owner, _)| owner)
     }
 
     /// Locks the keys for a local owner, unless any is already locked. The error is the owner of the conflicting lock.
-    pub fn try_add(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
+    pub fn try_lock(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
         let mut keys = BTreeSet::new();
         keys.extend(hashes);
         let mut locks = self.by_owner.lock();
         if let Some((&other, _)) = locks.iter().find(|(_, lock)| !lock.keys.is_disjoint(&keys)) {
             return Err(other);
         }
-        let lease_ms = None;
-        locks.insert(owner, KeyLock { keys, lease_ms });
-        self.has_any.store(true, Relaxed);
+        let lease_deadline_ms = None;
+        locks.insert(
+            owner,
+            KeyLock {
+                keys,
+                lease_deadline_ms,
+            },
+        );
+        self.has_locks.store(true, Relaxed);
         Ok(())
     }
 
     /// Creates a key lock, or adds keys to it and renews its lease. Does not check for conflicts.
-    pub fn add(&self, owner: u64, keys: impl IntoIterator<Item = u64>, lease_ms: Option<u64>) {
+    pub fn add(
+        &self,
+        owner: u64,
+        keys: impl IntoIterator<Item = u64>,
+        lease_deadline_ms: Option<u64>,
+    ) {
         let mut locks = self.by_owner.lock();
         let lock = locks.entry(owner).or_insert_with(|| KeyLock {
             keys: BTreeSet::new(),
-            lease_ms,
+            lease_deadline_ms,
         });
         lock.keys.extend(keys);
-        lock.lease_ms = lease_ms;
-        self.has_any.store(true, Relaxed);
+        lock.lease_deadline_ms = lease_deadline_ms;
+        self.has_locks.store(true, Relaxed);
     }
 
     /// The owners and key hashes of this node's non-empty key locks.
-    pub fn local(&self) -> Vec<(u64, Vec<u64>)> {
+    pub fn local_locks(&self) -> Vec<(u64, Vec<u64>)> {
         let locks = self.by_owner.lock();
         locks
             .iter()
-            .filter(|(_, lock)| lock.lease_ms.is_none() && !lock.keys.is_empty())
+            .filter(|(_, lock)| lock.lease_deadline_ms.is_none() && !lock.keys.is_empty())
             .map(|(&owner, lock)| (owner, lock.keys.iter().copied().collect()))
             .collect()
     }
@@ -89,13 +100,16 @@ impl KeyLockTable {
 
     /// Releases the key locks whose leases have expired.
     pub fn expire(&self, now_ms: u64) {
-        self.retain(|_, lock| lock.lease_ms.is_none_or(|lease_ms| lease_ms > now_ms));
+        self.retain(|_, lock| {
+            lock.lease_deadline_ms
+                .is_none_or(|lease_deadline_ms| lease_deadline_ms > now_ms)
+        });
     }
 
     fn retain(&self, keep: impl Fn(u64, &KeyLock) -> bool) {
         let mut locks = self.by_owner.lock();
         locks.retain(|&owner, lock| keep(owner, lock));
-        self.has_any.store(!locks.is_empty(), Relaxed);
+        self.has_locks.store(!locks.is_empty(), Relaxed);
         drop(locks);
         self.released.notify();
     }

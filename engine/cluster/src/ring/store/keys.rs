@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{RangeStore, invalid};
+use super::{RangeStore, invalid_error};
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Namespace, Type};
 use trilith_redis::command::{
@@ -183,6 +183,6 @@ fn namespaces(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Namespace, u64)> 
 pub(super) fn data_range_number(range: RangeId) -> Result<u16> {
     match u16::try_from(range) {
         Ok(number) if number < RANGE_COUNT => Ok(number),
-        _ => Err(invalid("not a data range")),
+        _ => Err(invalid_error("not a data range")),
     }
 }

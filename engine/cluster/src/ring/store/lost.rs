@@ -21,10 +21,10 @@ use trilith_store::task::{Task, stall_timer, with_timeout};
 use trilith_store::{ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// The file's name in the archive.
-pub const LOST_WRITES: &str = "lost-writes.txt";
+pub const LOST_WRITES_FILE: &str = "lost-writes.txt";
 
-fn object() -> Object {
-    Object::Archive(LOST_WRITES.into())
+fn lost_writes_object() -> Object {
+    Object::Archive(LOST_WRITES_FILE.into())
 }
 
 /// The memory limit for lines queued behind a stalled disk. Further lines are only counted.
@@ -77,7 +77,7 @@ impl LostWrites {
             } else if let Some(next) = self.take_backlog() {
                 lines = next;
             } else {
-                return tracing::info!("archive/{LOST_WRITES} is up to date again");
+                return tracing::info!("archive/{LOST_WRITES_FILE} is up to date again");
             }
             appending = start_append(context.storage(), lines.clone());
         }
@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if let Some(result) = with_timeout(appending.as_mut(), timer).await {
             return result;
         }
-        tracing::warn!("archive/{LOST_WRITES} is stalled; keeping its new lines in memory");
+        tracing::warn!("archive/{LOST_WRITES_FILE} is stalled; keeping its new lines in memory");
         *backlog.lock() = Some(Backlog::default());
         let (lost, context) = (Arc::clone(&self.inner.lost), Arc::clone(context));
         let lines = lines.to_owned();
@@ -172,7 +172,7 @@ async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
         // A crash has torn the last line.
         lines.insert(0, '\n');
     }
-    let writer = storage.resume(object(), reader.len()).await?;
+    let writer = storage.resume(lost_writes_object(), reader.len()).await?;
     match append_and_sync(writer, lines.as_bytes()).await {
         // After a failed fsync, appends to the same file can never be made durable.
         Err(error) if error.kind() == ErrorKind::Failed => {
@@ -186,13 +186,13 @@ async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
 
 /// Writes a new file, and replaces the old one with it once it is durable.
 async fn create(storage: &impl Storage, bytes: &[u8]) -> Result<()> {
-    let draft = temp_file_for(LOST_WRITES);
+    let draft = temp_file_for(LOST_WRITES_FILE);
     append_and_sync(storage.create(draft.clone()).await?, bytes).await?;
-    storage.replace(draft, object()).await
+    storage.replace(draft, lost_writes_object()).await
 }
 
 async fn open<S: Storage>(storage: &S) -> Result<Option<S::Reader>> {
-    match storage.open(object()).await {
+    match storage.open(lost_writes_object()).await {
         Ok(reader) => Ok(Some(reader)),
         Err(error) if error.kind() == ErrorKind::Missing => Ok(None),
         Err(error) => Err(error),

@@ -15,7 +15,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ///
     /// # Errors
     /// Storage errors.
-    pub async fn measure(&self, range: u16) -> Result<()> {
+    pub async fn measure_data_size(&self, range: u16) -> Result<()> {
         let sizes = self.commands().data_size();
         let pin = {
             let _applying = self.ranges().begin_apply().await?;

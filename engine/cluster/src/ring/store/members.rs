@@ -28,13 +28,13 @@ impl ManifestNodes {
             members.extend(configuration.members().iter().map(|member| member.node));
         }
         Ok(Self {
-            node: node_of(store_id),
+            node: node_id_of_store(store_id),
             members,
         })
     }
 }
 
 /// Derives a node's id from its store's id.
-pub(super) fn node_of(store_id: u128) -> NodeId {
+pub(super) fn node_id_of_store(store_id: u128) -> NodeId {
     NodeId(((store_id >> 64) as u64 ^ store_id as u64).max(1))
 }

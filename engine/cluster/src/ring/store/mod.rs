@@ -63,7 +63,7 @@ use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 pub use backup::{BackupItem, Position, RangeBackup, StoreBackup};
 pub use keys::KeyBudget;
-pub use lost::LOST_WRITES;
+pub use lost::LOST_WRITES_FILE;
 pub use members::ManifestNodes;
 pub(crate) use overlay::Overlay;
 pub use piggyback::{PiggybackedRead, PositionedRead};
@@ -105,14 +105,14 @@ struct Inner<S: Storage, R: Runtime> {
     read_ahead: prepare::ReadAhead,
     /// The number of times that any range's expiry clock was set back. Incremented before the entry that does so is
     /// applied.
-    clock_steps_back: AtomicU64,
+    backward_clock_steps: AtomicU64,
     /// The maximum WAL bytes by which a follower may lag and still catch up from the log.
     wal_retention: AtomicU64,
     replay: replay::ReplayState,
     key_locks: key_locks::KeyLockTable,
     searches: searches::RecentSearches,
     /// Held while the expiring hashes of a range are counted.
-    count_lock: FifoLock,
+    expiring_hash_count_lock: FifoLock,
 }
 
 /// The internal keys that a range spans.
@@ -120,7 +120,7 @@ fn span_of(range: RangeId) -> Result<Span> {
     if range < RangeId::from(RANGE_COUNT) || range == META {
         return Ok(trilith_redis::command::span_of(range));
     }
-    Err(invalid(format!("range {range} does not exist")))
+    Err(invalid_error(format!("range {range} does not exist")))
 }
 
 /// The maximum entries of one range to apply before yielding, so that a range that is catching up does not delay the ranges
@@ -133,7 +133,7 @@ const MAX_ENTRIES_PER_YIELD_STANDALONE: usize = 2048;
 /// The internal key of the state of [`META`].
 const META_KEY: &[u8] = &[0xff, 0xff, 0];
 
-fn invalid(detail: impl Into<String>) -> Error {
+fn invalid_error(detail: impl Into<String>) -> Error {
     Error::new(ErrorKind::Invalid, "accessing a range", detail)
 }
 
@@ -171,8 +171,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
             searches: searches::RecentSearches::default(),
-            count_lock: FifoLock::default(),
-            clock_steps_back: AtomicU64::new(0),
+            expiring_hash_count_lock: FifoLock::default(),
+            backward_clock_steps: AtomicU64::new(0),
             wal_retention: AtomicU64::new(0),
         });
         Ok((Self { inner }, recovered))
@@ -189,7 +189,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// The node's id, derived from the store's unique id.
     pub fn node_id(&self) -> NodeId {
-        members::node_of(self.ranges().context().store_id())
+        members::node_id_of_store(self.ranges().context().store_id())
     }
 
     /// The store's mode, which determines how keys are divided among ranges.
@@ -209,7 +209,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// `Invalid` if the store has had a replica; storage errors.
     pub async fn set_mode(&self, mode: Mode) -> Result<()> {
         if self.has_had_replica() {
-            return Err(invalid("the mode of an existing store cannot be changed"));
+            return Err(invalid_error(
+                "the mode of an existing store cannot be changed",
+            ));
         }
         let ranges = self.ranges();
         self.retry_when_full(|| ranges.set_single_range(mode == Mode::Standalone))
@@ -253,10 +255,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// `Invalid` if this node lacks that replica. Any other error is permanent: all later appends fail too.
     pub fn append(&self, range: RangeId, incarnation: LogId, records: &[Record]) -> Result<Ticket> {
-        let operations = records.iter().map(encode::operation);
+        let operations = records.iter().map(encode::log_operation);
         let operations: Vec<LogOperation> = operations.collect::<Result<_>>()?;
         self.ranges()
-            .append(range, incarnation.to_number(), operations)
+            .append(range, incarnation.to_u128(), operations)
     }
 
     /// Applies backpressure: waits until writes are admitted. A leader calls this before it appends a command.
@@ -266,7 +268,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         let ranges = self.ranges();
         let admitted = std::pin::pin!(ranges.admit(bytes));
-        match self.unless_unwritable(admitted).await.flatten() {
+        match self.cancel_if_unwritable(admitted).await.flatten() {
             // A full store that still accepts deletes checks each write when it is appended instead.
             Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
             admitted => admitted,
@@ -312,7 +314,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             while let [first, others @ ..] = remaining {
                 applying = applying.await_memory().await?;
                 if is_clock_step(first) {
-                    self.inner.clock_steps_back.fetch_add(1, SeqCst);
+                    self.inner.backward_clock_steps.fetch_add(1, SeqCst);
                 }
                 // A backward clock step starts a new batch, so that it is counted only once all earlier entries are visible.
                 let is_replay = self.is_replayed(range, first);
@@ -412,7 +414,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             replacements.push(Replacement {
                 range,
                 node: me.node.0,
-                incarnation: me.incarnation.to_number(),
+                incarnation: me.incarnation.to_u128(),
                 destroyed: false,
                 hard_state: StoredHardState::default(),
                 config: (0, configuration.clone()),
@@ -454,7 +456,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let mut ranges = self.ranges().stored_ranges().into_iter();
         ranges
             .find(|stored| stored.range == range && !stored.destroyed)
-            .ok_or_else(|| invalid(format!("this node has no replica of range {range}")))
+            .ok_or_else(|| invalid_error(format!("this node has no replica of range {range}")))
     }
 
     /// Closes the store cleanly, after which even a power loss loses nothing.

@@ -193,7 +193,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         for payload in payloads {
             let read = |state: &mut State<'_>| prefetch_for_maintenance(payload, state);
             // An error recurs when the entry is applied.
-            let _read = self.load_for(&scope, read).await;
+            let _read = self.dry_run_with(&scope, read).await;
         }
     }
 
@@ -207,12 +207,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             params: self.apply_params(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, seed)
         };
-        self.load_for(&scope, |state| apply(command, state).map(drop))
+        self.dry_run_with(&scope, |state| apply(command, state).map(drop))
             .await
     }
 
     /// Runs `work` and discards its effects. Extends read-ahead if it needed a disk read.
-    async fn load_for(
+    async fn dry_run_with(
         &self,
         scope: &Scope,
         work: impl Fn(&mut State<'_>) -> Result<(), Abort>,

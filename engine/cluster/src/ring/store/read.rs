@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 
-use super::{Overlay, RangeStore, invalid};
+use super::{Overlay, RangeStore, invalid_error};
 use crate::ring::ids::{Index, RangeId};
 use bytes::Bytes;
 use trilith_redis::collection::{Namespace, StoredValue, Type, first_field_deadline};
@@ -55,13 +55,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         clock: impl FnOnce() -> u64,
         paging: Paging,
     ) -> Result<Option<ReadResult>> {
-        let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
+        let backward_clock_steps = self.inner.backward_clock_steps.load(SeqCst);
         let mut overlay = self.overlay();
         // Read the status after pinning, so that the pinned state is never newer than the status's timestamp.
         let status = self.ranges().status(range)?;
         let applied = status.applied;
         // A state pinned before the clock was set back may have expired keys, which the new, earlier time would revive.
-        let has_stepped_back = self.inner.clock_steps_back.load(SeqCst) != clock_steps_back;
+        let has_stepped_back = self.inner.backward_clock_steps.load(SeqCst) != backward_clock_steps;
         if status.is_replacing || applied.index < min_index || has_stepped_back {
             return Ok(None);
         }
@@ -123,7 +123,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let (database, Command::Get(key)) = command.split_database() else {
             return None;
         };
-        let clock_steps_back = self.inner.clock_steps_back.load(SeqCst);
+        let backward_clock_steps = self.inner.backward_clock_steps.load(SeqCst);
         let applied = self.ranges().status(range).ok()?.applied;
         // A backward step changes the clock when its entry is appended, but `applied.time_ms` only when it is applied.
         let now_ms = || clock().max(applied.time_ms);
@@ -132,7 +132,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let status = self.ranges().status(range).ok()?;
         let is_valid = !status.is_replacing
             && status.applied.index >= min_index
-            && self.inner.clock_steps_back.load(SeqCst) == clock_steps_back;
+            && self.inner.backward_clock_steps.load(SeqCst) == backward_clock_steps;
         is_valid.then(|| match is_found {
             true => Reply::Bulk(value.into()),
             false => Reply::Null,
@@ -233,7 +233,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, ReadSummary)> {
         if command.is_write() {
-            return Err(invalid("a write command cannot run as a read"));
+            return Err(invalid_error("a write command cannot run as a read"));
         }
         let read = |state: &mut State<'_>| {
             let reply = apply(command, state)?;

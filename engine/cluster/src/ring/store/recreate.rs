@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{META_KEY, RangeStore, encode, invalid, span_of};
+use super::{META_KEY, RangeStore, encode, invalid_error, span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
@@ -34,7 +34,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             // An uninitialised replica, left by a crash or by a leader that added it and was then lost.
             Some(replica) if has_no_members(&replica) => {}
             Some(_) => {
-                return Err(invalid(format!(
+                return Err(invalid_error(format!(
                     "this node already has a replica of range {range}"
                 )));
             }
@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let replacement = Replacement {
             range,
             node: me.node.0,
-            incarnation: at.to_number(),
+            incarnation: at.to_u128(),
             destroyed: false,
             hard_state: encode::stored_hard_state(&state),
             config: (at.index, configuration.encode()),

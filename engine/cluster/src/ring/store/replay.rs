@@ -19,7 +19,7 @@ pub(super) struct ReplayState {
     /// The last entry in the log when the store was opened.
     last_at_open: LogId,
     /// The commit index in the first message from a leader.
-    committed: OnceLock<Index>,
+    initial_commit_index: OnceLock<Index>,
     /// Whether the entries being applied are replayed. Written only under the apply lock.
     is_replaying: AtomicBool,
 }
@@ -30,7 +30,7 @@ impl ReplayState {
         let last = range.and_then(|range| range.entries.last());
         Self {
             last_at_open: last.map(|entry| entry.id()).unwrap_or_default(),
-            committed: OnceLock::new(),
+            initial_commit_index: OnceLock::new(),
             is_replaying: AtomicBool::new(false),
         }
     }
@@ -39,7 +39,9 @@ impl ReplayState {
     fn is_replayed(&self, entry: &Entry) -> bool {
         let last = self.last_at_open;
         let is_logged = entry.term <= last.term && entry.index <= last.index;
-        is_logged || (self.committed.get()).is_some_and(|&committed| entry.index <= committed)
+        is_logged
+            || (self.initial_commit_index.get())
+                .is_some_and(|&initial_commit_index| entry.index <= initial_commit_index)
     }
 }
 
@@ -61,7 +63,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Records range 0's commit index from a leader, or 0 once this node has led it. Only the first call has an effect.
     pub(crate) fn record_initial_commit(&self, index: Index) {
-        self.inner.replay.committed.get_or_init(|| index);
+        self.inner.replay.initial_commit_index.get_or_init(|| index);
     }
 
     pub(super) fn is_replayed(&self, range: RangeId, entry: &Entry) -> bool {

@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             from: request.from,
             upto: request.upto,
             max_bytes: request.max_bytes,
-            max_distance: match request.is_required {
+            max_distance: match request.ignores_scan_limit {
                 true => u64::MAX,
                 false => self.max_scan_bytes(),
             },

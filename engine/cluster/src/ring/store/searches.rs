@@ -12,7 +12,7 @@ use trilith_store::{Result, Runtime, Storage};
 use super::RangeStore;
 
 /// The number of hashes whose last search result is cached.
-const MAX_RECENT: usize = 4;
+const MAX_CACHED_SEARCHES: usize = 4;
 
 /// The latest search results. Searches run one at a time, so that many readers of one hash share a single scan.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl RecentSearches {
         let mut results = self.results.lock();
         results.retain(|earlier| earlier.hash != result.hash);
         results.push_front(result.clone());
-        results.truncate(MAX_RECENT);
+        results.truncate(MAX_CACHED_SEARCHES);
     }
 }
 

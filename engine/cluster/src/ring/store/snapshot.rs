@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed};
 
-use super::{RangeStore, encode, invalid, span_of};
+use super::{RangeStore, encode, invalid_error, span_of};
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::message::ScrubSpan;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
@@ -32,7 +32,7 @@ pub struct RangeSnapshot<S: Storage, R: Runtime> {
     at: LogId,
     time_ms: u64,
     /// The first key of each part reached so far.
-    starts: Mutex<Vec<Bytes>>,
+    part_start_keys: Mutex<Vec<Bytes>>,
 }
 
 impl<S: Storage, R: Runtime> RangeSnapshot<S, R> {
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             pin,
             at: encode::log_id(applied),
             time_ms: applied.time_ms,
-            starts: Mutex::new(vec![span.start]),
+            part_start_keys: Mutex::new(vec![span.start]),
         })
     }
 
@@ -81,8 +81,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         max_bytes: usize,
     ) -> Result<(Bytes, bool)> {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
-        let start = snapshot.starts.lock().get(number).cloned();
-        let start = start.ok_or_else(|| invalid("snapshot part requested out of order"))?;
+        let start = snapshot.part_start_keys.lock().get(number).cloned();
+        let start = start.ok_or_else(|| invalid_error("snapshot part requested out of order"))?;
         let bounds = Range {
             start: Some(start),
             end: span_of(snapshot.range)?.end,
@@ -112,9 +112,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
         let last = next.is_none();
         if let Some(next) = next {
-            let mut starts = snapshot.starts.lock();
-            if starts.len() == number + 1 {
-                starts.push(next);
+            let mut part_start_keys = snapshot.part_start_keys.lock();
+            if part_start_keys.len() == number + 1 {
+                part_start_keys.push(next);
             }
         }
         Ok((part.into(), last))

@@ -51,7 +51,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ///
     /// # Errors
     /// The error that makes the store unwritable.
-    pub(in crate::ring) async fn unless_unwritable<T>(
+    pub(in crate::ring) async fn cancel_if_unwritable<T>(
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T> {

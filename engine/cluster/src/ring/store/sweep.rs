@@ -19,7 +19,7 @@ use trilith_store::{Result, Runtime, Storage};
 /// The maximum number of keys or chunks that one entry removes.
 const MAX_REMOVALS: usize = 512;
 
-const MAX_HASHES: usize = 128;
+const MAX_HASHES_PER_BATCH: usize = 128;
 const MAX_PRUNED_KEYS: usize = 4;
 
 /// The progress of garbage collection in one range. Removed records remain as tombstones until they are compacted, so a
@@ -32,7 +32,7 @@ pub struct SweepCursor {
     /// For each database, the internal key at which to resume in the index of field deadlines.
     fields: SortedMap<u8, Vec<u8>>,
     /// The earliest field deadline that was skipped because its key is locked.
-    skipped_ms: Option<u64>,
+    earliest_skipped_deadline_ms: Option<u64>,
     /// The garbage marker of the last collection that was visited, which may have more chunks to remove.
     garbage: Option<Vec<u8>>,
 }
@@ -101,7 +101,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             if !due.is_empty() {
                 payloads.push(expire_fields_payload(self.limits(), database, &due));
             }
-            next_ms.extend(later_ms.into_iter().chain(cursor.skipped_ms));
+            next_ms.extend(
+                later_ms
+                    .into_iter()
+                    .chain(cursor.earliest_skipped_deadline_ms),
+            );
         }
         Ok((payloads, next_ms.into_iter().min()))
     }
@@ -123,7 +127,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .or_insert_with(first);
         let (mut index, mut found, mut next_ms) =
             (self.scan(Range::between(start, &end))?, Vec::new(), None);
-        while found.len() < MAX_HASHES
+        while found.len() < MAX_HASHES_PER_BATCH
             && let Some(index_key) = index.next_live_key().await?
             && let Some((deadline_ms, key)) = split_deadline(index_key)
         {
@@ -131,7 +135,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 return Ok((found, next_ms.or(Some(deadline_ms))));
             }
             if skip_locked && self.key_locks().owner_of(key).is_some() {
-                cursor.skipped_ms = Some(deadline_ms.min(cursor.skipped_ms.unwrap_or(u64::MAX)));
+                cursor.earliest_skipped_deadline_ms =
+                    Some(deadline_ms.min(cursor.earliest_skipped_deadline_ms.unwrap_or(u64::MAX)));
                 continue;
             }
             if found.is_empty() {
@@ -184,7 +189,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             && let Some(first) = split_garbage(index_key, value)
         {
             index_key.clone_into(start);
-            let sweep = match self.stamp_of(first).await? {
+            let sweep = match self.read_build_stamp(first).await? {
                 Some(stamp) if self.key_locks().has_owner(stamp.owner) => continue,
                 // The value was abandoned while it was being written. Remove its progress record first: until then, a
                 // delayed write could add chunks that this scan would miss.
@@ -203,7 +208,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(sweeps)
     }
 
-    async fn stamp_of(&self, first: ChunkKey) -> Result<Option<BuildStamp>> {
+    async fn read_build_stamp(&self, first: ChunkKey) -> Result<Option<BuildStamp>> {
         let key = ChunkKey {
             chunk: STAMP_CHUNK,
             ..first

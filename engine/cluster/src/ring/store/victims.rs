@@ -19,23 +19,23 @@ use super::RangeStore;
 
 /// Under a random policy, one in this many keys is evicted. Skipping also lets the scan overtake a client that appends keys
 /// in order.
-const SAMPLE_ONE_IN: u64 = 4;
+const RANDOM_EVICT_ONE_IN: u64 = 4;
 /// The maximum number of records that one call scans.
 const MAX_SCANNED_RECORDS: usize = 8192;
 /// Under LRU and LFU, a pass evicts about one in this many keys. Selecting fewer would be closer to true LRU, but scan
 /// more.
-const LOWEST_ONE_IN: usize = 8;
+const RANKED_EVICT_ONE_IN: usize = 8;
 /// The number of scores from which the next pass's eviction cutoff is estimated.
 const SAMPLE_LEN: usize = 256;
 /// The number of random bits that follow the LRU or LFU rank in an eviction score, to break ties.
-const TIE_BITS: u32 = 8;
-const MIN_CUTOFF: u64 = (1 << TIE_BITS) / SAMPLE_ONE_IN - 1;
+const TIE_BREAK_BITS: u32 = 8;
+const MIN_CUTOFF: u64 = (1 << TIE_BREAK_BITS) / RANDOM_EVICT_ONE_IN - 1;
 
 /// A key to evict.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::ring) struct Victim {
     /// The key's deadline as recorded in the deadline index; 0 if the key was chosen among all keys.
-    pub indexed_ms: u64,
+    pub indexed_deadline_ms: u64,
     pub namespace: Namespace,
     pub key: Bytes,
 }
@@ -73,7 +73,9 @@ impl Reservoir {
 
     fn into_low_quantile(mut self) -> Option<u64> {
         sort_cold(&mut self.scores, Ord::cmp);
-        self.scores.get(self.scores.len() / LOWEST_ONE_IN).copied()
+        self.scores
+            .get(self.scores.len() / RANKED_EVICT_ONE_IN)
+            .copied()
     }
 }
 
@@ -107,10 +109,10 @@ impl ClockHand {
     }
 
     fn random_score(&mut self, rank: u64) -> u64 {
-        rank << TIE_BITS | self.rng.below(1 << TIE_BITS)
+        rank << TIE_BREAK_BITS | self.rng.below(1 << TIE_BREAK_BITS)
     }
 
-    fn end_lap(&mut self) {
+    fn end_pass(&mut self) {
         self.position.clear();
         let quantile = std::mem::take(&mut self.unselected).into_low_quantile();
         self.cutoff = quantile.map_or(MIN_CUTOFF, |score| score.max(MIN_CUTOFF));
@@ -144,19 +146,19 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 }
                 scanned += 1;
                 let index_entry = split_deadline(record_key).filter(|_| hand.only_volatile);
-                let (indexed_ms, key) =
+                let (indexed_deadline_ms, key) =
                     index_entry.unwrap_or((0, &record_key[KEYS_PREFIX_BYTES..]));
                 let rank = || self.ranges().eviction_rank(&internal_key(namespace, key));
                 if is_alive && hand.selects(rank) {
                     victims.push(Victim {
-                        indexed_ms,
+                        indexed_deadline_ms,
                         namespace,
                         key: Bytes::copy_from_slice(key),
                     });
                 }
             }
         }
-        hand.end_lap();
+        hand.end_pass();
         Ok(victims)
     }
 
@@ -176,21 +178,21 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             let mut index = self.scan(Range::between(&start, &end))?;
             let full_len = victims.len() + per_home;
             while let Some((record_key, _)) = index.next().await?
-                && let Some((indexed_ms, key)) = split_deadline(record_key)
-                && indexed_ms <= horizon_ms
+                && let Some((indexed_deadline_ms, key)) = split_deadline(record_key)
+                && indexed_deadline_ms <= horizon_ms
             {
                 victims.push(Victim {
-                    indexed_ms,
+                    indexed_deadline_ms,
                     namespace,
                     key: Bytes::copy_from_slice(key),
                 });
                 if victims.len() == full_len {
-                    horizon_ms = indexed_ms;
+                    horizon_ms = indexed_deadline_ms;
                     break;
                 }
             }
         }
-        victims.retain(|victim| victim.indexed_ms <= horizon_ms);
+        victims.retain(|victim| victim.indexed_deadline_ms <= horizon_ms);
         sort_cold(&mut victims, Ord::cmp);
         victims.truncate(count);
         Ok(victims)

@@ -256,7 +256,7 @@ impl Sink for ServerSink {
         }
     }
 
-    fn needs_stand_ins(&self) -> bool {
+    fn needs_pending_entry_placeholders(&self) -> bool {
         !self.is_trilith
     }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use trilith::Error;
 use trilith_cluster::restore::{
     AofDir, Inventory, Libraries, RangeCoverage, RangeSources, Report, ScanDepth, Sink,
-    covered_by_all,
+    cluster_restorable_spans,
 };
 use trilith_cluster::ring::Mode;
 use trilith_redis::archive::aof::Chain;
@@ -215,7 +215,7 @@ fn mode_of(archives: &[Archive]) -> Mode {
 /// Formats the time intervals in which all ranges are covered; empty if there are none.
 fn covered_times(archives: &[Archive]) -> String {
     let inventories: Vec<&Inventory> = archives.iter().map(|archive| &archive.inventory).collect();
-    format_intervals(&covered_by_all(&inventories, mode_of(archives)))
+    format_intervals(&cluster_restorable_spans(&inventories, mode_of(archives)))
 }
 
 fn not_covered_error(to: u64, archives: &[Archive]) -> CliError {

@@ -34,7 +34,10 @@ fn no_leader() -> Error {
 impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Adopts a cluster map if it is newer than the current one.
     pub fn adopt_map(&self, map: &ClusterMap) {
-        if self.cluster.adopt(map, || self.logs.clocks.data_time()) {
+        if self
+            .cluster
+            .adopt(map, || self.logs.clocks.data_range_time())
+        {
             (self.shards.lock_each()).for_each(|mut shard| shard.mux.update_map(map.clone()));
             self.shards.refresh_view();
         }

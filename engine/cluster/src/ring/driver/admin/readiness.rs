@@ -21,7 +21,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         };
         let is_behind = |replica: &Replica| {
             can_lead(replica)
-                && !replica.may_read_unconfirmed()
+                && !replica.can_read_without_quorum_check()
                 && !replica.is_readable_without_election()
         };
         // Elections and the first cluster map would otherwise wait for ticks, which would dominate the startup time.
@@ -61,7 +61,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn lagging_ranges(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
         // A range on the single-replica fast path cannot lag: it has no other voter, and every acknowledged write is
         // applied.
-        ranges.retain(|&range| !self.logs.solo.owns(range) && self.counts_for_quorum(range));
+        ranges
+            .retain(|&range| !self.logs.solo.owns(range) && self.is_required_for_readiness(range));
         let group = RequestGroup::default();
         for &range in &ranges {
             self.shards.add_read(&group, range, STRONG);
@@ -78,7 +79,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Whether the local replica must catch up before the node is ready. Excludes learners, as rebalancing may take
     /// hours or be paused. Also excludes a replica that was moved away while this node was down, as no leader will ever
     /// contact it.
-    fn counts_for_quorum(&self, range: RangeId) -> bool {
+    fn is_required_for_readiness(&self, range: RangeId) -> bool {
         let is_wanted = (self.cluster.map())
             .is_none_or(|map| map.target_placement(range).0.contains(&self.env.id));
         self.shards.replica_matches(range, |replica| {

@@ -18,9 +18,9 @@ const RECREATION_VERSION_GAP: u64 = 1000;
 /// How long to wait for a recreated range to have a leader.
 const RECREATE_TIMEOUT_MS: u64 = 10_000;
 
-const HAS_LEADER: &str = "the range has a leader and needs no recovery";
-const NO_DATA: &str = "the replica on this node has no usable data";
-const UNCONFIRMED: &str = "recovery was not confirmed; check the range and try again";
+const HAS_LEADER_MESSAGE: &str = "the range has a leader and needs no recovery";
+const NO_DATA_MESSAGE: &str = "the replica on this node has no usable data";
+const UNCONFIRMED_MESSAGE: &str = "recovery was not confirmed; check the range and try again";
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn recover(&self, range: RangeId) -> Result<()> {
@@ -31,18 +31,20 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let recover = |request| Input::Recover { request };
         match self.shards.request(range, Outcome::Unknown, recover).await {
             Outcome::ConfigChanged(_) if range == META => {
-                self.skip_map_versions().await;
+                self.bump_map_version().await;
                 Ok(())
             }
             Outcome::ConfigChanged(_) => Ok(()),
-            Outcome::Rejected(Rejection::HasLeader) => fail(ErrorKind::Invalid, HAS_LEADER),
-            Outcome::Rejected(_) | Outcome::NotLeader(_) => fail(ErrorKind::Invalid, NO_DATA),
-            _ => fail(ErrorKind::Unknown, UNCONFIRMED),
+            Outcome::Rejected(Rejection::HasLeader) => fail(ErrorKind::Invalid, HAS_LEADER_MESSAGE),
+            Outcome::Rejected(_) | Outcome::NotLeader(_) => {
+                fail(ErrorKind::Invalid, NO_DATA_MESSAGE)
+            }
+            _ => fail(ErrorKind::Unknown, UNCONFIRMED_MESSAGE),
         }
     }
 
     /// Proposes the current cluster map with a version higher than any that another node can have.
-    async fn skip_map_versions(&self) {
+    async fn bump_map_version(&self) {
         let Some(map) = self.cluster.map() else {
             return;
         };
@@ -74,7 +76,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
             return fail(ErrorKind::Failed, detail);
         }
         if self.cluster.is_led_elsewhere(range) {
-            return fail(ErrorKind::Invalid, HAS_LEADER);
+            return fail(ErrorKind::Invalid, HAS_LEADER_MESSAGE);
         }
         let now = self.env.now();
         let me = Member {

@@ -23,7 +23,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
 
     /// Whether this node will replace its predecessor automatically. That needs a configured address: a discovered one may
     /// have been reassigned by chance while the member is alive elsewhere.
-    pub fn will_replace(&self, map: &ClusterMap) -> bool {
+    pub fn will_replace_predecessor(&self, map: &ClusterMap) -> bool {
         let options = &self.env.options;
         options.health.replaces_predecessor
             && !options.address.starts_with(':')
@@ -34,12 +34,15 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Returns the proposal that adds this node to the cluster map, or `None` while it waits to replace its predecessor.
     pub(super) fn join_proposal(&self, map: &ClusterMap, info: MemberInfo) -> Option<Proposal> {
         let node = self.env.id;
-        let Some(dead) = self.predecessor(map).filter(|_| self.will_replace(map)) else {
+        let Some(dead) = self
+            .predecessor(map)
+            .filter(|_| self.will_replace_predecessor(map))
+        else {
             return Some(Proposal::Join { node, info });
         };
         // Wait until every range has a leader: an election may still need the dead member's replica.
         let is_due = self.cluster.unreachable_for_ms(dead) >= Some(MIN_UNREACHABLE_MS)
-            && self.cluster.absent_voters().is_some();
+            && self.cluster.unavailable_voters().is_some();
         is_due.then_some(Proposal::Replace { dead, node, info })
     }
 
@@ -52,15 +55,19 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
         let is_dead = |&node: &NodeId| self.cluster.unreachable_for_ms(node) >= Some(after_ms);
         let dead = map.active().find(is_dead);
-        let dead = dead.filter(|&node| map.can_spare(node))?;
+        let dead = dead.filter(|&node| map.has_enough_members_without(node))?;
         // A second failure suggests a partition or a wider outage, which moving data would make worse.
         let reports = self.cluster.reports();
-        let is_fit = |node: NodeId| match node == self.env.id {
-            true => self.cluster.condition().is_fit(),
-            false => (reports.get(&node)).is_some_and(|report| report.condition.is_fit()),
+        let is_leader_eligible = |node: NodeId| match node == self.env.id {
+            true => self.cluster.condition().is_leader_eligible(),
+            false => {
+                (reports.get(&node)).is_some_and(|report| report.condition.is_leader_eligible())
+            }
         };
-        let is_only_failure = map.active().all(|node| node == dead || is_fit(node))
-            && (self.cluster.absent_voters())
+        let is_only_failure = map
+            .active()
+            .all(|node| node == dead || is_leader_eligible(node))
+            && (self.cluster.unavailable_voters())
                 .is_some_and(|absent| absent.iter().all(|voter| *voter == dead));
         let skips_check = self.env.has_mutation(Mutation::ReplaceRashly);
         (is_only_failure || skips_check).then_some(Proposal::Retire(dead))

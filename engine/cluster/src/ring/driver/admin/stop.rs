@@ -21,8 +21,11 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         let view = self.cluster.view();
         let is_eligible = |voter: &Member| {
             let condition = view.conditions.get(&voter.node);
-            let is_fit = condition.is_none_or(|condition| condition.is_fit());
-            voter.node != self.env.id && !view.unreachable.contains(&voter.node) && is_fit
+            let is_leader_eligible =
+                condition.is_none_or(|condition| condition.is_leader_eligible());
+            voter.node != self.env.id
+                && !view.unreachable.contains(&voter.node)
+                && is_leader_eligible
         };
         self.shards.select(&|replica| {
             let voters = &replica.configuration().voters.members;
@@ -65,7 +68,11 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     /// Waits for the writes that are pending now, but not for later ones: clients that are not redirected never stop
     /// sending them.
     async fn await_pending_writes(&self, deadline_ms: u64) {
-        let pending = Vec::from_iter(self.shards.lock_each().map(|shard| shard.requests.writes()));
+        let pending = Vec::from_iter(
+            self.shards
+                .lock_each()
+                .map(|shard| shard.requests.pending_write_ids()),
+        );
         let is_pending = || {
             let mut shards = self.shards.lock_each().zip(&pending);
             shards.any(|(shard, ids)| ids.iter().any(|&id| shard.requests.contains(id)))
@@ -78,7 +85,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     pub async fn drain(&self) {
         (self.env.mode.ranges()).for_each(|range| self.logs.solo.release(range));
         let deadline_ms = self.env.now_ms() + SHUTDOWN_TIMEOUT_MS;
-        while !self.shards.are_idle() && self.env.now_ms() < deadline_ms {
+        while !self.shards.all_appends_durable() && self.env.now_ms() < deadline_ms {
             self.env.sleep_ms(5).await;
         }
         self.shards.expire_requests(u64::MAX);

@@ -3,7 +3,7 @@
 use super::Driver;
 use crate::ring::driver::{Diagnosis, HostHealth};
 use crate::ring::ids::NodeId;
-use crate::ring::lineage::{Claim, LastSeenRun, Verdict};
+use crate::ring::lineage::{AdmissionVerdict, LastSeenRun, LineageClaim};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, Runtime, Storage};
 
@@ -45,19 +45,24 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Returns the identity claim that this node sends in a handshake.
-    pub fn claim(&self) -> Claim {
+    pub fn claim(&self) -> LineageClaim {
         self.inner.health.witness.claim()
     }
 
     /// Verifies the peer of a new connection, which advertises `address`. The connection must be closed unless each side
     /// admits the other.
-    pub fn verify_peer(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+    pub fn verify_peer(
+        &self,
+        node: NodeId,
+        address: &str,
+        claim: &LineageClaim,
+    ) -> AdmissionVerdict {
         self.inner.health.witness.verify(node, address, claim)
     }
 
     /// Applies a peer's decision on whether to admit this node. This node must have admitted that peer. Verdicts of other
     /// peers must be ignored, as they may be running from copied data directories.
-    pub fn apply_verdict(&self, witness: NodeId, verdict: Verdict) {
+    pub fn apply_verdict(&self, witness: NodeId, verdict: AdmissionVerdict) {
         if self.inner.health.witness.on_verdict(witness, verdict) {
             self.inner.health.mark_lagging();
         }
@@ -74,7 +79,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// The rejection by a peer that has stopped the node, if any. The node's process should then exit.
-    pub fn fatal_verdict(&self) -> Option<&Verdict> {
+    pub fn fatal_verdict(&self) -> Option<&AdmissionVerdict> {
         self.inner.health.witness.fatal_verdict()
     }
 }

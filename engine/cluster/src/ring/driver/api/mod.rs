@@ -214,13 +214,17 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Whether the batch's client will be checked for disconnection before its next write, as after an outage (rule 17).
-    pub fn will_check_client(&self, batch: &CommandBatch) -> bool {
-        self.inner.dispatcher.will_check_client(batch)
+    pub fn needs_disconnect_check(&self, batch: &CommandBatch) -> bool {
+        self.inner.dispatcher.needs_disconnect_check(batch)
     }
 
     /// Returns the error reply for a blocking write whose client disconnected during an outage (rule 17). Such a command
     /// must not run, as the element that it pops would be lost. `batch` is the client's batch.
-    pub fn reject_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> Option<Reply> {
+    pub fn reject_if_disconnected(
+        &self,
+        batch: &mut CommandBatch,
+        client: &dyn Client,
+    ) -> Option<Reply> {
         let is_abandoned = self.inner.dispatcher.is_abandoned(batch, client);
         is_abandoned.then(|| Failure::Abandoned.into())
     }

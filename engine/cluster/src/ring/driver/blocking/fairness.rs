@@ -11,10 +11,10 @@ use crate::ring::mux::OldestWaiter;
 use trilith_store::sorted::SortedMap;
 
 /// Limits on the number of clients in one announcement, and on the length of their keys.
-pub(super) const MAX_ANNOUNCED: usize = 64;
+pub(super) const MAX_ANNOUNCED_WAITERS: usize = 64;
 pub(super) const MAX_ANNOUNCED_KEY_BYTES: usize = 1_024;
 /// How long a client waits before it is announced to other nodes. Clients of a busy queue never wait this long.
-pub(super) const MIN_WAIT_MS: u64 = 50;
+pub(super) const ANNOUNCEMENT_DELAY_MS: u64 = 50;
 /// An announcement expires unless it is repeated within this time.
 const ANNOUNCEMENT_TTL_MS: u64 = 300;
 /// An element is reserved for a remote client for at most this long, in case its node cannot pop it.
@@ -34,7 +34,7 @@ struct RemoteWaiter {
     since_ms: u64,
     last_seen_ms: u64,
     /// The time at which an element was first reserved for this client.
-    reserved_ms: Option<u64>,
+    reserved_at_ms: Option<u64>,
 }
 
 impl RemoteWaiters {
@@ -48,7 +48,7 @@ impl RemoteWaiters {
     ) -> Vec<QueueId> {
         let mut before = self.by_node.remove(&node).unwrap_or_default();
         let mut remotes = SortedMap::new();
-        for waiter in waiters.into_iter().take(MAX_ANNOUNCED) {
+        for waiter in waiters.into_iter().take(MAX_ANNOUNCED_WAITERS) {
             let id = QueueId {
                 range: 0,
                 database: waiter.database,
@@ -62,14 +62,14 @@ impl RemoteWaiters {
                 client: waiter.client,
                 since_ms: now_ms.saturating_sub(waiter.waited_ms),
                 last_seen_ms: now_ms,
-                reserved_ms: same.and_then(|remote| remote.reserved_ms.take()),
+                reserved_at_ms: same.and_then(|remote| remote.reserved_at_ms.take()),
             };
             remotes.insert(id, remote);
         }
         if !remotes.is_empty() {
             self.by_node.insert(node, remotes);
         }
-        let released = |(id, remote): (QueueId, RemoteWaiter)| remote.reserved_ms.map(|_| id);
+        let released = |(id, remote): (QueueId, RemoteWaiter)| remote.reserved_at_ms.map(|_| id);
         before.into_iter().filter_map(released).collect()
     }
 
@@ -86,7 +86,7 @@ impl RemoteWaiters {
 
     /// Clears the reservations of an emptied queue, so that its clients get the full timeout for the next element.
     pub(super) fn on_empty(&mut self, id: &QueueId) {
-        (self.waiting_for(id)).for_each(|remote| remote.reserved_ms = None);
+        (self.waiting_for(id)).for_each(|remote| remote.reserved_at_ms = None);
     }
 
     /// Returns how many of a queue's elements to reserve for remote clients that arrived before `since_ms`.
@@ -94,9 +94,9 @@ impl RemoteWaiters {
         let mut reserved = 0;
         for remote in self.waiting_for(id) {
             if remote.since_ms < since_ms {
-                let reserved_ms = &mut remote.reserved_ms;
-                reserved_ms.take_if(|first_ms| now_ms >= *first_ms + RESERVATION_INTERVAL_MS);
-                let first_ms = *reserved_ms.get_or_insert(now_ms);
+                let reserved_at_ms = &mut remote.reserved_at_ms;
+                reserved_at_ms.take_if(|first_ms| now_ms >= *first_ms + RESERVATION_INTERVAL_MS);
+                let first_ms = *reserved_at_ms.get_or_insert(now_ms);
                 reserved += usize::from(now_ms < first_ms + RESERVATION_TIMEOUT_MS);
             }
         }

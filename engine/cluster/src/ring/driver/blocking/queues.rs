@@ -12,7 +12,9 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 use trilith_store::sorted::sort_cold_by_key;
 
-use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, RemoteWaiters};
+use super::fairness::{
+    ANNOUNCEMENT_DELAY_MS, MAX_ANNOUNCED_KEY_BYTES, MAX_ANNOUNCED_WAITERS, RemoteWaiters,
+};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
 use crate::ring::mux::OldestWaiter;
@@ -64,7 +66,7 @@ struct Queue {
     /// Set if the key may have changed since it was last probed. A client's keys are served in this order.
     ready_since: Option<(u64, ReadyCause)>,
     /// Set while a task is serving the queue, to the reason that the queue became ready.
-    pass: Option<ReadyCause>,
+    active_pass_cause: Option<ReadyCause>,
     /// The serial number of the last change of the key.
     last_change: u64,
 }
@@ -178,32 +180,35 @@ impl Queues {
     }
 
     /// Whether fewer than `count` clients wait in a queue.
-    pub(super) fn has_fewer_waiters(&self, id: &QueueId, count: usize) -> bool {
+    pub(super) fn has_fewer_waiters_than(&self, id: &QueueId, count: usize) -> bool {
         let is_waiting = |client: &Client| matches!(client.state, State::Idle | State::Claimed);
-        let waiting = self.members(id).filter(|(_, client)| is_waiting(client));
+        let waiting = self.clients_in(id).filter(|(_, client)| is_waiting(client));
         waiting.take(count).count() < count
     }
 
-    fn members(&self, id: &QueueId) -> impl Iterator<Item = (ClientId, &Client)> {
+    fn clients_in(&self, id: &QueueId) -> impl Iterator<Item = (ClientId, &Client)> {
         let queue = self.queues.get(id);
         let ids = queue.into_iter().flat_map(|queue| &queue.clients);
         ids.filter_map(|id| Some((*id, self.clients.get(id)?)))
     }
 
     fn first_idle(&self, id: &QueueId) -> Option<(ClientId, &Client)> {
-        (self.members(id)).find(|(_, client)| client.state == State::Idle)
+        (self.clients_in(id)).find(|(_, client)| client.state == State::Idle)
     }
 
     /// Returns the client that must serve the queue now, and the serial number at which the queue became ready.
-    fn next_runner(&self, id: &QueueId) -> Option<(ClientId, u64)> {
-        let queue = self.queues.get(id).filter(|queue| queue.pass.is_none())?;
+    fn next_serving_client(&self, id: &QueueId) -> Option<(ClientId, u64)> {
+        let queue = self
+            .queues
+            .get(id)
+            .filter(|queue| queue.active_pass_cause.is_none())?;
         let (since, _) = queue.ready_since?;
         let (first, _) = self.first_idle(id)?;
         Some((first, since))
     }
 
     fn wake_first(&mut self, id: &QueueId) {
-        if let Some((first, _)) = self.next_runner(id)
+        if let Some((first, _)) = self.next_serving_client(id)
             && let Some(client) = self.clients.get_mut(&first)
         {
             self.to_wake.extend(client.waker.take());
@@ -245,7 +250,7 @@ impl Queues {
             self.remote_waiters.on_empty(id);
             return 0;
         }
-        let Some((_, oldest)) = self.members(id).next() else {
+        let Some((_, oldest)) = self.clients_in(id).next() else {
             return supply;
         };
         let since_ms = oldest.request.since_ms;
@@ -259,14 +264,14 @@ impl Queues {
     /// Returns the oldest client of each queue, if it is still waiting after a change of its key.
     pub(super) fn starved_waiters(&self, now_ms: u64) -> Vec<OldestWaiter> {
         let oldest = self.queues.iter().filter_map(|(id, queue)| {
-            let mut members = self.members(id);
+            let mut clients_in = self.clients_in(id);
             let (client_id, client) =
-                members.find(|(_, client)| !matches!(client.state, State::Done(_)))?;
+                clients_in.find(|(_, client)| !matches!(client.state, State::Done(_)))?;
             let waited_ms = now_ms.saturating_sub(client.request.since_ms);
             // Stream readers do not compete, because each of them gets every entry.
             let competes =
                 id.source != WaitSource::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
-            let is_overtaken = client_id < queue.last_change && waited_ms >= MIN_WAIT_MS;
+            let is_overtaken = client_id < queue.last_change && waited_ms >= ANNOUNCEMENT_DELAY_MS;
             (competes && is_overtaken).then(|| OldestWaiter {
                 database: id.database,
                 key: id.key.clone(),
@@ -277,7 +282,7 @@ impl Queues {
         });
         let mut oldest: Vec<OldestWaiter> = oldest.collect();
         sort_cold_by_key(&mut oldest, |waiter| waiter.client);
-        oldest.truncate(MAX_ANNOUNCED);
+        oldest.truncate(MAX_ANNOUNCED_WAITERS);
         oldest
     }
 
@@ -291,29 +296,29 @@ impl Queues {
         client.waker = Some(waker.clone());
         let queues = Arc::clone(&client.queues);
         let due = queues.iter().filter_map(|id| {
-            let (first, since) = self.next_runner(id)?;
+            let (first, since) = self.next_serving_client(id)?;
             (first == caller).then_some((since, id))
         });
         let Some((_, id)) = due.min() else {
             return Poll::Pending;
         };
         if let Some(queue) = self.queues.get_mut(id) {
-            queue.pass = queue.ready_since.take().map(|(_, cause)| cause);
+            queue.active_pass_cause = queue.ready_since.take().map(|(_, cause)| cause);
         }
         Poll::Ready(Some(id.clone()))
     }
 
     pub(super) fn end_pass(&mut self, id: &QueueId) {
         if let Some(queue) = self.queues.get_mut(id) {
-            queue.pass = None;
+            queue.active_pass_cause = None;
         }
         self.wake_first(id);
     }
 
     /// Whether the queue is being served as a retry, while another key of its first idle client has an unprocessed change.
     /// The probe may have seen a transaction that changed the other key first.
-    fn may_overtake(&self, id: &QueueId) -> bool {
-        let is_retry = |queue: &Queue| queue.pass == Some(ReadyCause::Retry);
+    fn may_serve_out_of_order(&self, id: &QueueId) -> bool {
+        let is_retry = |queue: &Queue| queue.active_pass_cause == Some(ReadyCause::Retry);
         let has_changed =
             |queue: &Queue| matches!(queue.ready_since, Some((_, ReadyCause::Change)));
         let is_other_changed =
@@ -325,7 +330,7 @@ impl Queues {
 
     /// Claims the first `count` idle clients of a queue for an attempt.
     pub(super) fn claim(&mut self, id: &QueueId, count: usize) -> Vec<(ClientId, Request)> {
-        if count > 0 && self.may_overtake(id) {
+        if count > 0 && self.may_serve_out_of_order(id) {
             // Requeue the key as changed rather than as a retry, so that it is deferred only once.
             self.set_ready_for(id, ReadyCause::Change);
             return Vec::new();

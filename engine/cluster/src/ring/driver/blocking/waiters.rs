@@ -156,7 +156,7 @@ impl QueueTicket<'_> {
     pub(super) fn has_spare_element(&self, position: usize, elements: usize, now_ms: u64) -> bool {
         let (mut queues, id) = (self.waiters.queues.lock(), &self.queues[position]);
         let elements = queues.local_share(id, elements, now_ms);
-        queues.has_fewer_waiters(id, elements)
+        queues.has_fewer_waiters_than(id, elements)
     }
 
     /// Whether other nodes may be reserving an element for this client.

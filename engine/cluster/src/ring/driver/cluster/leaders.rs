@@ -44,10 +44,10 @@ impl Leaders {
     }
 
     /// Returns the ranges that this node last announced as leading, and their unreachable or removed voters.
-    pub fn last_announced(&self) -> (Vec<RangeId>, Vec<NodeId>) {
+    pub fn last_announcement(&self) -> (Vec<RangeId>, Vec<NodeId>) {
         let published = self.published.lock();
         let led = published.led.iter().map(|&(range, _)| range);
-        (led.collect(), published.report.absent_voters.clone())
+        (led.collect(), published.report.unavailable_voters.clone())
     }
 }
 
@@ -65,7 +65,7 @@ struct PublishedState {
 impl PublishedState {
     /// Drops leadership claims from past terms, so that a former leader never redirects a client to an even earlier
     /// one.
-    fn drop_outdated(&mut self, local_terms: &[(RangeId, Term)], claims: &mut LeaderClaims) {
+    fn drop_stale_claims(&mut self, local_terms: &[(RangeId, Term)], claims: &mut LeaderClaims) {
         let claimed = claims.iter().map(|(&range, &(term, _))| (range, term));
         for (range, term) in claimed.chain(local_terms.iter().copied()) {
             let newest = self.terms.entry(range).or_default();
@@ -87,7 +87,7 @@ pub(super) struct PeerHealth {
 
 /// Leadership state collected from the local replicas.
 #[derive(Default)]
-struct LocalReport {
+struct LocalLeadership {
     claims: LeaderClaims,
     terms: Vec<(RangeId, Term)>,
     led: Vec<(RangeId, Term)>,
@@ -98,7 +98,7 @@ struct LocalReport {
     moving: Vec<usize>,
 }
 
-impl LocalReport {
+impl LocalLeadership {
     fn add(&mut self, mux: &ReplicaMux) {
         for replica in mux.replicas() {
             self.terms.push((replica.id(), replica.term()));
@@ -141,7 +141,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let (map, now_ms) = (self.map(), self.env.now_ms());
         self.leaders.refreshed_ms.store(now_ms, SeqCst);
         self.leaders.is_stale.store(false, SeqCst);
-        let mut local = LocalReport::default();
+        let mut local = LocalLeadership::default();
         visit_shards(&mut |mux| local.add(mux));
         sort_cold(&mut local.led, Ord::cmp);
         self.record_elections(&published.led, &local.led);
@@ -153,7 +153,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
                 *claim = (*claim).max((term, node));
             }
         }
-        published.drop_outdated(&local.terms, &mut claims);
+        published.drop_stale_claims(&local.terms, &mut claims);
         let unreachable = self.unreachable_members(map.as_deref(), now_ms);
         let peers = (map.as_ref()).map_or_else(PeerHealth::default, |map| {
             self.assess_members(map, &unreachable)
@@ -170,15 +170,16 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         if let Some(map) = &map {
             let is_absent =
                 |node: &NodeId| unreachable.contains(node) || !map.members.contains_key(node);
-            let absent_voters = local.voters.iter().copied().filter(is_absent).collect();
-            let report = self.report(peers.reachable.clone(), absent_voters);
+            let unavailable_voters = local.voters.iter().copied().filter(is_absent).collect();
+            let report = self.report(peers.reachable.clone(), unavailable_voters);
             self.publish(map, &claims, unreachable, peers, local.progress);
             let is_due = local.led != published.led
                 || report.differs_from(&published.report)
                 || now_ms >= published.next_announcement_ms;
             if is_due && self.env.failure().is_none() {
                 self.announce(map, &local.led, &report);
-                published.next_announcement_ms = now_ms + self.env.options.ring.election_ms / 2;
+                published.next_announcement_ms =
+                    now_ms + self.env.options.ring.election_timeout_ms / 2;
             }
             published.report = report;
         }
@@ -224,7 +225,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         peers: &PeerHealth,
     ) -> PeerView {
         let remote = claims.iter().filter(|(_, (_, node))| *node != self.env.id);
-        let extension_for = |last_seen_ms| self.extensions.lock().for_silence_since(last_seen_ms);
+        let extension_for =
+            |last_seen_ms| self.extensions.lock().follower_extension_ms(last_seen_ms);
         let leader_extension_ms = (self.members.lock().iter())
             .filter(|(node, _)| !unreachable.contains(node))
             .map(|(&node, member)| (node, extension_for(member.last_seen_ms)))
@@ -315,17 +317,17 @@ mod tests {
     fn clients_are_not_redirected_to_a_former_leader() {
         let mut published = PublishedState::default();
         let mut claims = SortedMap::from([(7, (3, NodeId(1))), (8, (5, NodeId(2)))]);
-        published.drop_outdated(&[(7, 3)], &mut claims);
+        published.drop_stale_claims(&[(7, 3)], &mut claims);
         assert_eq!(claims.len(), 2);
         // The local replica is in a newer term, whose leader is unknown.
-        published.drop_outdated(&[(7, 4)], &mut claims);
+        published.drop_stale_claims(&[(7, 4)], &mut claims);
         assert_eq!(claims, SortedMap::from([(8, (5, NodeId(2)))]));
         // The replica is gone, and a node still claims to lead in a past term.
         let mut claims = SortedMap::from([(7, (3, NodeId(1)))]);
-        published.drop_outdated(&[], &mut claims);
+        published.drop_stale_claims(&[], &mut claims);
         assert!(claims.is_empty());
         let mut claims = SortedMap::from([(7, (4, NodeId(3)))]);
-        published.drop_outdated(&[], &mut claims);
+        published.drop_stale_claims(&[], &mut claims);
         assert_eq!(claims[&7], (4, NodeId(3)));
     }
 }

@@ -61,11 +61,11 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Returns how long a member may be silent before it counts as unreachable.
     pub(super) fn unreachable_timeout_ms(&self) -> u64 {
-        2 * self.env.options.ring.election_ms + self.timeout_extension_ms()
+        2 * self.env.options.ring.election_timeout_ms + self.timeout_extension_ms()
     }
 
     /// Records the ranges that a member leads. Returns whether they have changed.
-    pub fn record_led(&self, node: NodeId, led: Vec<(RangeId, Term)>) -> bool {
+    pub fn record_led_ranges(&self, node: NodeId, led: Vec<(RangeId, Term)>) -> bool {
         let mut members = self.members.lock();
         (members.get_mut(&node))
             .is_some_and(|member| std::mem::replace(&mut member.led, led) != member.led)

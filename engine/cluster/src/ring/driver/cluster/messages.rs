@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Cluster;
 use super::timeout_extensions::{LARGE_TRANSFER_BYTES, LargeWrite};
-use crate::ring::driver::requests::{RequestGroup, done};
+use crate::ring::driver::requests::{RequestGroup, done_outcome};
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RequestId};
 use crate::ring::mux::{Packet, PeerMessage};
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Sends `reply` as the response to another node's request.
     pub fn respond(&self, to: NodeId, request: RequestId, reply: Reply) {
-        let outcome = done(reply, 0);
+        let outcome = done_outcome(reply, 0);
         self.notify(to, PeerMessage::ReadResponse { request, outcome });
     }
 
@@ -165,7 +165,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         outcomes.into_iter().filter_map(reply).collect()
     }
 
-    pub fn serve_host(self: &Arc<Self>, to: NodeId, request: RequestId, payload: Bytes) {
+    pub fn serve_host_query(self: &Arc<Self>, to: NodeId, request: RequestId, payload: Bytes) {
         let Some(service) = self.env.service.get() else {
             let outcome = Outcome::Rejected(Rejection::Busy);
             return self.notify(to, PeerMessage::ReadResponse { request, outcome });

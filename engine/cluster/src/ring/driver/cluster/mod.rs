@@ -16,7 +16,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 
 use super::Env;
-use super::requests::Requests;
+use super::requests::PendingRequests;
 use crate::ring::health::Condition;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::ClusterMap;
@@ -40,7 +40,7 @@ pub struct Cluster<S: Storage, R: Runtime> {
     smallest_quota: AtomicU64,
     extensions: Mutex<TimeoutExtensions>,
     /// Requests to the drivers of other nodes.
-    requests: Mutex<Requests>,
+    requests: Mutex<PendingRequests>,
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
@@ -55,7 +55,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             smallest_quota: AtomicU64::new(u64::MAX),
             extensions: Mutex::default(),
             // A random start keeps this process's request IDs distinct from those of earlier processes.
-            requests: Mutex::new(Requests::new(env.runtime.seed() >> 2)),
+            requests: Mutex::new(PendingRequests::new(env.runtime.seed() >> 2)),
         }
     }
 
@@ -95,23 +95,25 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Whether a cluster map has a different mode. It then belongs to another cluster, whose replicas this store would
     /// misread.
-    pub fn is_foreign(&self, map: &ClusterMap) -> bool {
-        let is_foreign = map.mode != self.env.mode;
-        if is_foreign {
+    pub fn has_different_mode(&self, map: &ClusterMap) -> bool {
+        let has_different_mode = map.mode != self.env.mode;
+        if has_different_mode {
             tracing::warn!(
                 "ignoring the map of a cluster in {} mode, because this node is in {} mode",
                 map.mode,
                 self.env.mode
             );
         }
-        is_foreign
+        has_different_mode
     }
 
-    /// Adopts a cluster map if it is newer than the current one, and returns whether it was adopted. `data_time`
+    /// Adopts a cluster map if it is newer than the current one, and returns whether it was adopted. `data_range_time`
     /// timestamps library changes in the archive.
-    pub fn adopt(&self, map: &ClusterMap, data_time: impl FnOnce() -> u64) -> bool {
+    pub fn adopt(&self, map: &ClusterMap, data_range_time: impl FnOnce() -> u64) -> bool {
         let mut current = self.map.lock();
-        if self.is_foreign(map) || map.version <= current.as_ref().map_or(0, |map| map.version) {
+        if self.has_different_mode(map)
+            || map.version <= current.as_ref().map_or(0, |map| map.version)
+        {
             return false;
         }
         *current = Some(Arc::new(map.clone()));
@@ -119,7 +121,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         // Keep the lock, so that the transport receives maps in order.
         self.env.transport.on_map_change(map);
         let libraries = map.libraries.values().cloned().collect();
-        (self.env.store.archiver()).set_libraries(libraries, data_time);
+        (self.env.store.archiver()).set_libraries(libraries, data_range_time);
         true
     }
 

@@ -22,7 +22,7 @@ impl MemberState {
     /// Discards the last report after the member has restarted.
     fn on_restart(&mut self) {
         let is_planned = self.condition() == Some(Condition::Stopping);
-        self.probation.record_absent(!is_planned);
+        self.probation.record_unavailable(!is_planned);
         self.last_report = None;
     }
 }
@@ -87,14 +87,14 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Returns the voters that the leaders report as unreachable or no longer members. Returns `None` unless every range
     /// has a leader that reports to this node.
-    pub fn absent_voters(&self) -> Option<SortedSet<NodeId>> {
+    pub fn unavailable_voters(&self) -> Option<SortedSet<NodeId>> {
         let (map, reports) = (self.map()?, self.reports());
-        let (led, mut absent) = self.leaders.last_announced();
+        let (led, mut absent) = self.leaders.last_announcement();
         let mut led: SortedSet<RangeId> = led.into_iter().collect();
         for (node, member) in self.members.lock().iter() {
             if let Some(report) = reports.get(node) {
                 led.extend(member.led.iter().map(|&(range, _)| range));
-                absent.extend(&report.absent_voters);
+                absent.extend(&report.unavailable_voters);
             }
         }
         // The placement table has no row for the meta range, which needs a leader too.
@@ -120,24 +120,29 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             member.unreachable_since_ms = since_ms.filter(|_| has_majority && !is_reachable);
 
             let condition = member.condition();
-            if unreachable.contains(&node) || condition.is_some_and(|reported| !reported.is_fit()) {
+            if unreachable.contains(&node)
+                || condition.is_some_and(|reported| !reported.is_leader_eligible())
+            {
                 let is_failure = has_majority && condition != Some(Condition::Stopping);
-                member.probation.record_absent(is_failure);
-            } else if condition.is_some() && member.probation.record_fit(now_ms) {
+                member.probation.record_unavailable(is_failure);
+            } else if condition.is_some() && member.probation.record_leader_eligible(now_ms) {
                 tracing::warn!(
                     node = %format_args!("{node:016x}"),
                     failures = member.probation.failure_count,
-                    wait_s = member.probation.wait_ms() / 1000,
+                    wait_s = member.probation.duration_ms() / 1000,
                     "member has failed repeatedly, and has to stay up for a while before it gets its ranges back"
                 );
             }
             let skips_probation = self.env.has_mutation(Mutation::SkipProbation);
-            let is_waiting = member.probation.is_waiting(now_ms) && !skips_probation;
-            peers.add(node, member, is_waiting, !unreachable.contains(&node));
-            let is_fit = is_reachable && condition.is_some_and(Condition::is_fit);
+            let is_on_probation = member.probation.is_on_probation(now_ms) && !skips_probation;
+            peers.add(node, member, is_on_probation, !unreachable.contains(&node));
+            let is_leader_eligible =
+                is_reachable && condition.is_some_and(Condition::is_leader_eligible);
             let reaches_me = |report: &Arc<HealthReport>| report.reaches(self.env.id);
-            if is_stalled && is_fit && !reports.get(&node).is_some_and(reaches_me) {
-                peers.eligibility.insert(node, Eligibility::ReachedByOthers);
+            if is_stalled && is_leader_eligible && !reports.get(&node).is_some_and(reaches_me) {
+                peers
+                    .eligibility
+                    .insert(node, Eligibility::IndirectlyReachable);
             }
         }
         peers
@@ -146,7 +151,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     pub(super) fn report(
         &self,
         reachable: Vec<(NodeId, u64)>,
-        absent_voters: Vec<NodeId>,
+        unavailable_voters: Vec<NodeId>,
     ) -> HealthReport {
         let (written, synced) = self.env.store.ranges().log_positions();
         HealthReport {
@@ -155,7 +160,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
             condition: self.condition(),
             position: WalPosition { written, synced },
             reaches: reachable,
-            absent_voters,
+            unavailable_voters,
         }
     }
 }
@@ -164,11 +169,11 @@ impl PeerHealth {
     fn add(&mut self, node: NodeId, member: &MemberState, on_probation: bool, is_reachable: bool) {
         let eligibility = match member.condition() {
             Some(Condition::Stalled | Condition::ReadOnly) => Eligibility::Unwritable,
-            Some(condition) if !condition.is_fit() => Eligibility::Unfit,
+            Some(condition) if !condition.is_leader_eligible() => Eligibility::Ineligible,
             _ if on_probation => Eligibility::OnProbation,
-            _ => Eligibility::Fit,
+            _ => Eligibility::Eligible,
         };
-        if eligibility != Eligibility::Fit {
+        if eligibility != Eligibility::Eligible {
             self.eligibility.insert(node, eligibility);
         }
         let token = (member.last_report.as_ref()).map_or(0, |last| last.report.run.token);

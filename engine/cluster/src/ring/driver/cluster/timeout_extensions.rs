@@ -12,9 +12,9 @@ use trilith_store::sorted::SortedMap;
 pub const LARGE_TRANSFER_BYTES: usize = 4 << 20;
 const MAX_EXTENSION_MS: u64 = 30_000;
 /// A leader's silence is attributed to a transfer if it starts at most this long before the request to extend timeouts.
-const WINDOW_BEFORE_MS: u64 = 200;
+const SILENCE_WINDOW_BEFORE_MS: u64 = 200;
 /// A leader's silence is attributed to a transfer if it starts at most this long after the request to extend timeouts.
-const WINDOW_AFTER_MS: u64 = 500;
+const SILENCE_WINDOW_AFTER_MS: u64 = 500;
 /// Client requests wait this much longer than followers, so that they outlast an election.
 const ELECTION_MARGIN_MS: u64 = 2_000;
 
@@ -46,9 +46,9 @@ impl Drop for LargeWrite<'_> {
 impl TimeoutExtensions {
     pub fn grant(&mut self, extension_ms: u64, now_ms: u64) {
         let extension_ms = extension_ms.min(MAX_EXTENSION_MS);
-        let from_ms = now_ms.saturating_sub(WINDOW_BEFORE_MS);
+        let from_ms = now_ms.saturating_sub(SILENCE_WINDOW_BEFORE_MS);
         let period = self.granted.entry(extension_ms).or_insert((from_ms, 0));
-        period.1 = now_ms + WINDOW_AFTER_MS;
+        period.1 = now_ms + SILENCE_WINDOW_AFTER_MS;
     }
 
     /// Returns the current extension of leaders' and client requests' timeouts.
@@ -59,7 +59,7 @@ impl TimeoutExtensions {
     }
 
     /// Returns the extension of followers' timeouts for a leader last seen at `last_seen_ms`.
-    pub fn for_silence_since(&self, last_seen_ms: u64) -> u64 {
+    pub fn follower_extension_ms(&self, last_seen_ms: u64) -> u64 {
         let granted = self.granted.iter();
         let covering = granted.filter(|(_, period)| (period.0..=period.1).contains(&last_seen_ms));
         covering

@@ -12,7 +12,9 @@ use bytes::Bytes;
 
 use crate::ring::driver::executor::job::{JobBatch, Progress};
 use crate::ring::driver::proposer::retry::QUORUM_TIMEOUT_MS;
-use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY, into_reply};
+use crate::ring::driver::response::{
+    ATOMIC_WRITE_TOO_LARGE, JobError, MAX_ATOMIC_BYTES, RETRY, into_reply,
+};
 use crate::ring::driver::{
     Cluster, Consistency, Env, Executor, Failure, Handles, Logs, Op, Proposer, Response, Shards,
     Watches,
@@ -83,7 +85,11 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     ) -> Response {
         self.await_scripts(&[Op::write(range, Bytes::new())]).await;
         match self.watches.are_intact(command) {
-            true => self.proposer.run_on(range, command, consistency).await,
+            true => {
+                self.proposer
+                    .run_on_range(range, command, consistency)
+                    .await
+            }
             false => Ok(Reply::NullArray),
         }
     }
@@ -139,7 +145,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
     /// Logs a conditional entry, and returns whether its read set was unchanged.
     async fn log_conditional(&self, range: RangeId, payload: Bytes, w: u8) -> Result<bool, Reply> {
         if payload.len() > MAX_ATOMIC_BYTES {
-            return Err(ATOMIC_LIMIT);
+            return Err(ATOMIC_WRITE_TOO_LARGE);
         }
         let consistency = Consistency {
             w,

@@ -13,7 +13,7 @@ pub struct CommandBatch {
     /// The results of the leading commands that are already ordered in the log.
     pub(super) pending_results: VecDeque<PendingResult>,
     /// The last time that the client was known to be connected; `None` if its connection is not monitored.
-    pub(super) connected_ms: Option<u64>,
+    pub(super) last_seen_connected_ms: Option<u64>,
     /// Whether the client disconnected during an outage.
     pub(super) is_abandoned: bool,
 }

@@ -20,7 +20,7 @@ use trilith_redis::command::{Command, Encoder, Reply};
 use trilith_store::{Error, Runtime, Storage};
 
 /// Builds the error reply of a stopped node, which makes cluster clients try another node.
-fn stopped_reply(error: &Error) -> Reply {
+fn node_stopped_reply(error: &Error) -> Reply {
     let text = format!(
         "CLUSTERDOWN this node has stopped, and nothing was written: use another node, and check this node's log \
          ({error})"
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     /// Creates the batch for a newly connected client.
     pub fn new_batch(&self) -> CommandBatch {
         CommandBatch {
-            connected_ms: Some(self.env.now_ms()),
+            last_seen_connected_ms: Some(self.env.now_ms()),
             ..CommandBatch::default()
         }
     }
@@ -110,14 +110,14 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         client: Option<&dyn Client>,
     ) -> Vec<Response> {
         #[cfg(any(test, feature = "mutations"))]
-        if let Some(responses) = self.mutate(&mut batch.commands, consistency).await {
+        if let Some(responses) = self.apply_mutations(&mut batch.commands, consistency).await {
             return responses;
         }
         // Members on an older version cannot decode an entry that records its author (a connection ID).
         consistency.author = consistency
             .author
             .filter(|_| self.cluster.supports_semantics_v4());
-        if self.env.store.key_locks().has_any() {
+        if self.env.store.key_locks().has_locks() {
             Box::pin(self.executor.key_locks.await_release(&batch.commands)).await;
         }
         if self.eviction.is_enabled() {
@@ -128,7 +128,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         buffer.responses.reserve_exact(routes.len());
         let caller = Caller::new(client.unwrap_or(&()), batch.is_abandoned);
         if batch.has_writes() {
-            self.check_client(batch, &caller);
+            self.check_client_disconnect(batch, &caller);
         }
         let mut execution = Execution {
             batch,
@@ -145,7 +145,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             if let Some(Err(Failure::TooLarge(_))) = execution.buffer.responses.last()
                 && let last = execution.next() - 1
                 && execution.batch.pending_results.is_empty()
-                && (self.router).may_fit_overlay(&execution.batch.commands[last], routes[last])
+                && (self.router).can_retry_on_overlay(&execution.batch.commands[last], routes[last])
             {
                 routes[last] = Route::SHARED_OVERLAY;
                 execution.buffer.responses.pop();
@@ -160,31 +160,31 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     /// Whether the client disconnected during an outage, so that a write outside its batch must also be dropped.
     pub fn is_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> bool {
         let caller = Caller::new(client, batch.is_abandoned);
-        self.check_client(batch, &caller);
+        self.check_client_disconnect(batch, &caller);
         batch.is_abandoned = caller.is_disconnected();
         batch.is_abandoned
     }
 
     /// Whether the client will be checked for disconnection before its next write.
-    pub fn will_check_client(&self, batch: &CommandBatch) -> bool {
-        self.may_be_delayed(batch) && !batch.is_abandoned
+    pub fn needs_disconnect_check(&self, batch: &CommandBatch) -> bool {
+        self.had_outage_since_client_check(batch) && !batch.is_abandoned
     }
 
     /// Checks whether the client has disconnected, if its writes may have been delayed.
     #[inline]
-    fn check_client(&self, batch: &mut CommandBatch, caller: &Caller<'_>) {
-        if self.may_be_delayed(batch) {
+    fn check_client_disconnect(&self, batch: &mut CommandBatch, caller: &Caller<'_>) {
+        if self.had_outage_since_client_check(batch) {
             caller.check();
-            batch.connected_ms = Some(self.env.now_ms());
+            batch.last_seen_connected_ms = Some(self.env.now_ms());
         }
     }
 
     /// Whether this node has had an outage since the client was last known to be connected.
     #[inline]
-    fn may_be_delayed(&self, batch: &CommandBatch) -> bool {
+    fn had_outage_since_client_check(&self, batch: &CommandBatch) -> bool {
         let had_outage = |since_ms| self.env.outages.occurred_since(since_ms, self.env.now_ms());
         !self.cluster.is_single_node()
-            && batch.connected_ms.is_some_and(had_outage)
+            && batch.last_seen_connected_ms.is_some_and(had_outage)
             && !self.env.has_mutation(Mutation::IgnoreHangUp)
     }
 
@@ -199,7 +199,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let response = match (pending, self.env.stop_reason(), route) {
             (Some(PendingResult::Done(response)), ..) => response,
             (Some(PendingResult::Read(read)), ..) => read.await,
-            (_, Some(error), _) => Ok(stopped_reply(&error)),
+            (_, Some(error), _) => Ok(node_stopped_reply(&error)),
             _ if is_disconnected && commands[0].is_write() => Err(Failure::Abandoned),
             (.., Route::Range(_) | Route::Scatter) => {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;

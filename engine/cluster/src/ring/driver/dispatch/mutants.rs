@@ -14,7 +14,7 @@ type BoxedResponses<'a> = Pin<Box<dyn Task<Vec<Response>> + 'a>>;
 impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     /// Applies the enabled mutations: drops the watches of transactions, or splits transactions. In the latter case, runs
     /// all commands and returns their responses.
-    pub(super) async fn mutate(
+    pub(super) async fn apply_mutations(
         &self,
         commands: &mut Vec<Command>,
         consistency: Consistency,

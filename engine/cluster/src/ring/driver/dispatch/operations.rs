@@ -7,7 +7,7 @@ use super::batch::PendingResult;
 use super::scatter::ScatteredCommand;
 use super::{Dispatcher, Execution};
 use crate::ring::driver::log::payloads::PayloadEncoder;
-use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES, from_entry};
+use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, MAX_ATOMIC_BYTES, from_applied_reply};
 use crate::ring::driver::route::{Route, ends_group};
 use crate::ring::driver::{Consistency, Failure, Op, Response};
 use crate::ring::ids::RangeId;
@@ -74,7 +74,9 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
                 PendingResult::Read(Box::pin(read))
             };
             let result = match results.next() {
-                Some(PipelineResult::Reply(reply)) => PendingResult::Done(from_entry(reply)),
+                Some(PipelineResult::Reply(reply)) => {
+                    PendingResult::Done(from_applied_reply(reply))
+                }
                 Some(PipelineResult::Pinned(pin)) => read(&pins[pin]),
                 None if !command.is_write() => {
                     (pins.first()).map_or(PendingResult::Done(Err(Failure::NoLeader)), read)
@@ -160,7 +162,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             }
         }
         if !all_scattered.is_empty() && self.cluster.is_single_node() {
-            self.logs.solo.await_clocks(&ops).await;
+            self.logs.solo.await_clock_step_back(&ops).await;
         }
         if !self.cluster.supports_semantics_v4() {
             Box::pin(self.executor.compat.await_scripts(&ops)).await;
@@ -187,7 +189,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             ops.push((self.proposer).operation(part.range, &part.command, params, payload)?);
         }
         if is_atomic && ops.iter().map(|op| op.payload.len()).sum::<usize>() > MAX_ATOMIC_BYTES {
-            return Err(ATOMIC_LIMIT);
+            return Err(ATOMIC_WRITE_TOO_LARGE);
         }
         // Each part but the last is linked to the next one.
         for op in ops.iter_mut().rev().skip(1) {

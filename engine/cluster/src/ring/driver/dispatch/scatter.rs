@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::ring::driver::Response;
-use crate::ring::driver::response::error_of_parts;
+use crate::ring::driver::response::merge_part_errors;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::{range_of_slot, slot_of};
@@ -53,7 +53,7 @@ impl ScatteredCommand {
 
     /// Merges the parts' replies into the command's reply.
     pub(super) fn gather(&self, command: &Command, parts: Vec<Response>) -> Response {
-        if let Some(error) = error_of_parts(command, &parts) {
+        if let Some(error) = merge_part_errors(command, &parts) {
             return error;
         }
         let replies = parts.into_iter().flatten();
@@ -104,7 +104,7 @@ mod tests {
     use trilith_redis::command::testing::split_args;
 
     #[test]
-    fn keys_of_one_slot_stay_together_and_in_order() {
+    fn split_groups_keys_by_slot_and_preserves_order() {
         // foo is in slot 12182, bar in 5061.
         let command = Command::MSet(split_args("foo 1 bar 2 {foo}x 3"));
         let scattered = ScatteredCommand::split(0, &command);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn values_come_back_in_the_order_of_the_keys() {
+    fn gather_returns_values_in_request_key_order() {
         let command = Command::MGet(split_args("foo bar {foo}x"));
         let scattered = ScatteredCommand::split(0, &command);
         let array = |ints: &[i64]| Ok(Reply::Array(ints.iter().copied().map(Reply::Int).collect()));

@@ -3,7 +3,7 @@
 use super::counters::Counters;
 use crate::ring::effect::Effect;
 use crate::ring::ids::{META, RangeId};
-use crate::ring::store::LOST_WRITES;
+use crate::ring::store::LOST_WRITES_FILE;
 use crate::ring::trace::Event;
 
 impl Counters {
@@ -16,7 +16,7 @@ impl Counters {
                     range = %range_name(range),
                     writes,
                     "discarded writes that the range's leader does not have; some may have been acknowledged, \
-                     see archive/{LOST_WRITES}"
+                     see archive/{LOST_WRITES_FILE}"
                 );
             }
             Effect::Trace(Event::Mismatch { node, .. }) => {

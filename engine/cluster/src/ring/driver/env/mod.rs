@@ -199,7 +199,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
     }
 
     /// Whether a rejected write failed for lack of space that deletes can free. The shortage may already have ended.
-    pub fn lacked_space(&self) -> bool {
+    pub fn was_storage_full(&self) -> bool {
         let is_full = |error: Error| error.kind() == ErrorKind::Full;
         self.keeps_reserve() && self.store.transient_error().is_none_or(is_full)
     }

@@ -12,7 +12,7 @@ const MAX_RETRANSMISSION_MS: u64 = 120_000;
 /// Tracks the end of the last outage. It is lock-free because every batch of writes reads it.
 pub struct Outages {
     last_tick_ms: AtomicU64,
-    until_ms: AtomicU64,
+    outage_end_ms: AtomicU64,
     /// The first tick after the last suspension.
     resumed_ms: AtomicU64,
 }
@@ -22,7 +22,7 @@ impl Outages {
     pub fn new(now_ms: u64) -> Self {
         Self {
             last_tick_ms: now_ms.into(),
-            until_ms: 0.into(),
+            outage_end_ms: 0.into(),
             resumed_ms: 0.into(),
         }
     }
@@ -37,7 +37,8 @@ impl Outages {
 
     /// Records that an outage is in progress.
     pub fn extend(&self, now_ms: u64) {
-        self.until_ms.fetch_max(now_ms + ACCEPT_BACKLOG_MS, Relaxed);
+        self.outage_end_ms
+            .fetch_max(now_ms + ACCEPT_BACKLOG_MS, Relaxed);
     }
 
     /// Whether there was an outage after `since_ms`, recently enough to have delayed a client's input.
@@ -45,8 +46,8 @@ impl Outages {
     pub fn occurred_since(&self, since_ms: u64, now_ms: u64) -> bool {
         // After a suspension, clients' tasks may run before the first tick does.
         let is_suspended = self.is_suspended(now_ms);
-        let until_ms = self.until_ms.load(Relaxed);
-        is_suspended || (since_ms < until_ms && now_ms < until_ms + MAX_RETRANSMISSION_MS)
+        let outage_end_ms = self.outage_end_ms.load(Relaxed);
+        is_suspended || (since_ms < outage_end_ms && now_ms < outage_end_ms + MAX_RETRANSMISSION_MS)
     }
 
     pub fn was_suspended_since(&self, since_ms: u64, now_ms: u64) -> bool {
@@ -54,7 +55,7 @@ impl Outages {
     }
 
     /// Returns how much of the last suspension, which lasted `pause_ms`, may lie after `since_ms`.
-    pub fn suspended_since_ms(&self, since_ms: u64, pause_ms: u64, now_ms: u64) -> u64 {
+    pub fn suspension_overlap_ms(&self, since_ms: u64, pause_ms: u64, now_ms: u64) -> u64 {
         let resumed_ms = match self.is_suspended(now_ms) {
             true => now_ms,
             false => self.resumed_ms.load(Relaxed),
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_suspension_counts_before_and_after_the_first_tick_but_not_for_later_connections() {
+    fn process_suspension_is_an_outage_only_for_connections_opened_before_it_ended() {
         let outages = Outages::new(1_000);
         assert!(!outages.occurred_since(500, 1_020));
         assert!(outages.occurred_since(500, 9_000));
@@ -85,11 +86,11 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_suspension_does_not_extend_a_new_write() {
+    fn earlier_process_suspension_does_not_extend_a_new_write_deadline() {
         let outages = Outages::new(1_000);
-        assert_eq!(outages.suspended_since_ms(500, 8_000, 9_000), 8_000);
+        assert_eq!(outages.suspension_overlap_ms(500, 8_000, 9_000), 8_000);
         outages.record_tick(9_000);
-        assert_eq!(outages.suspended_since_ms(500, 8_000, 9_500), 8_000);
-        assert_eq!(outages.suspended_since_ms(9_100, 8_000, 9_500), 0);
+        assert_eq!(outages.suspension_overlap_ms(500, 8_000, 9_500), 8_000);
+        assert_eq!(outages.suspension_overlap_ms(9_100, 8_000, 9_500), 0);
     }
 }

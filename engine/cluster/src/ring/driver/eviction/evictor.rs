@@ -6,14 +6,14 @@ use trilith_redis::command::{evict_payload, internal_key, stored_size};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
 
-use super::{DELAY_DATA_PERCENT, Eviction, percent};
+use super::{Eviction, THROTTLE_DATA_PERCENT, percent};
 use crate::ring::driver::{EvictionPolicy, Op};
 use crate::ring::ids::META;
 use crate::ring::store::{ClockHand, Victim};
 
 /// Limits on the keys that one batch evicts: their number, and the approximate total size of their names.
 const MAX_VICTIMS: u64 = 512;
-const MAX_NAME_BYTES: usize = 128 << 10;
+const MAX_VICTIM_KEY_BYTES: usize = 128 << 10;
 /// Eviction frees up to this much more than the excess, so that not every write triggers it.
 const MAX_HEADROOM_BYTES: u64 = 256 << 10;
 /// The task stops after this many consecutive sampling passes without a victim. With few keys, a pass often samples none.
@@ -27,7 +27,7 @@ pub struct Evictor {
     pub policy: EvictionPolicy,
     hand: ClockHand,
     /// For `volatile-ttl`: the expiry time to resume at, and when to scan again for keys that expire earlier.
-    from_ms: u64,
+    resume_expiry_ms: u64,
     rescan_at_ms: u64,
 }
 
@@ -36,7 +36,7 @@ impl Evictor {
         Self {
             policy,
             hand: ClockHand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
-            from_ms: 0,
+            resume_expiry_ms: 0,
             rescan_at_ms: 0,
         }
     }
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     ///
     /// Those ranges are shrunk only to their proportional share of the limit. Otherwise the first leader to detect the
     /// excess would evict for all the others, until its own ranges were empty.
-    pub(super) fn excess(&self) -> Option<(u64, Vec<u16>)> {
+    pub(super) fn eviction_target(&self) -> Option<(u64, Vec<u16>)> {
         let (limit, total) = (self.limit().bytes, self.data_bytes());
         if limit == 0 || total <= limit || !self.can_evict() {
             return None;
@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let led_bytes: u64 = led_sizes.sum();
         let share = limit.saturating_mul(led.len() as u64) / replica_count.max(1) as u64;
         let is_volatile = self.limit().policy.is_volatile();
-        let bytes = match is_volatile && total > percent(limit, DELAY_DATA_PERCENT) {
+        let bytes = match is_volatile && total > percent(limit, THROTTLE_DATA_PERCENT) {
             // Evict the whole excess, because the other leaders may have no keys with a TTL.
             true => total - limit,
             false => (total - limit).min(led_bytes.saturating_sub(share)),
@@ -71,15 +71,15 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     /// Evicts until there is no excess or no further progress is possible.
     pub(super) async fn evict(&self, evictor: &mut Evictor) -> Result<()> {
         let mut empty_passes = 0;
-        while let Some((bytes, led)) = self.excess()
+        while let Some((bytes, led)) = self.eviction_target()
             && self.limit().policy == evictor.policy
             && empty_passes < MAX_EMPTY_PASSES
         {
-            let namespaces = self.evictable(&led, evictor.policy).await?;
+            let namespaces = self.evictable_namespaces(&led, evictor.policy).await?;
             let mean_bytes = self.data_bytes() / self.env.store.commands().keys().max(1);
             let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
             let mut victims = self.select_victims(evictor, &namespaces, count).await?;
-            victims.truncate(self.count_needed(&victims, bytes).await?);
+            victims.truncate(self.count_victims_needed(&victims, bytes).await?);
             if victims.is_empty() && !namespaces.is_empty() {
                 empty_passes += u32::from(evictor.hand.is_at_start());
             } else if !victims.is_empty() && self.logs.log_cleanup_ops(eviction_ops(victims)).await
@@ -94,7 +94,11 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     }
 
     /// Returns the namespaces of `led` that have keys which the policy may evict.
-    async fn evictable(&self, led: &[u16], policy: EvictionPolicy) -> Result<Vec<Namespace>> {
+    async fn evictable_namespaces(
+        &self,
+        led: &[u16],
+        policy: EvictionPolicy,
+    ) -> Result<Vec<Namespace>> {
         let mut namespaces = Vec::new();
         for &range in led {
             let all = self.env.store.ranges().counts(range.into());
@@ -112,7 +116,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 
     /// Returns how many of the victims are needed to free `bytes`. They were selected by the mean key size, and may be much
     /// larger.
-    async fn count_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
+    async fn count_victims_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
         let (ranges, mut name_bytes) = (self.env.store.ranges(), 0);
         let pin = ranges.pin();
         for (index, victim) in victims.iter().enumerate() {
@@ -120,7 +124,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             let mut records = ranges.reader(pin.seq());
             bytes = bytes.saturating_sub(records.run(|state| stored_size(state, &key)).await?);
             name_bytes += key.len();
-            if bytes == 0 || name_bytes > MAX_NAME_BYTES {
+            if bytes == 0 || name_bytes > MAX_VICTIM_KEY_BYTES {
                 return Ok(index + 1);
             }
         }
@@ -139,18 +143,20 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             return store.sample_victims(namespaces, hand, count).await;
         }
         if start_ms >= evictor.rescan_at_ms {
-            evictor.from_ms = 0;
+            evictor.resume_expiry_ms = 0;
         }
-        let from_ms = evictor.from_ms;
+        let resume_expiry_ms = evictor.resume_expiry_ms;
         let victims = store
-            .victims_by_deadline(namespaces, from_ms, count)
+            .victims_by_deadline(namespaces, resume_expiry_ms, count)
             .await?;
-        if from_ms == 0 {
+        if resume_expiry_ms == 0 {
             let took_ms = self.env.now_ms() - start_ms;
             evictor.rescan_at_ms = start_ms + took_ms * RESCAN_INTERVAL_FACTOR;
         }
         // Resume at the first victim's deadline, because only that victim is certain to be evicted.
-        evictor.from_ms = victims.first().map_or(0, |victim| victim.indexed_ms);
+        evictor.resume_expiry_ms = victims
+            .first()
+            .map_or(0, |victim| victim.indexed_deadline_ms);
         Ok(victims)
     }
 }
@@ -159,7 +165,7 @@ fn eviction_ops<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
     let mut by_namespace: SortedMap<Namespace, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
         let keys = by_namespace.entry(victim.namespace).or_default();
-        keys.push((victim.indexed_ms, victim.key));
+        keys.push((victim.indexed_deadline_ms, victim.key));
     }
     let entry = |(Namespace { range, database }, keys): (Namespace, Vec<_>)| {
         Op::write(range.into(), evict_payload(database, &keys))

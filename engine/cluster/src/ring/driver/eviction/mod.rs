@@ -17,14 +17,14 @@ use self::evictor::Evictor;
 use super::{Cluster, DataLimit, Env, EvictionPolicy, Handles, Logs, Shards};
 
 /// Writes are throttled while eviction is running and the data exceeds this percentage of the limit.
-const DELAY_DATA_PERCENT: u64 = 106;
+const THROTTLE_DATA_PERCENT: u64 = 106;
 /// A full compaction starts when the SSTables exceed this percentage of the limit.
-const COMPACT_TABLES_PERCENT: u64 = 125;
+const COMPACTION_TRIGGER_PERCENT: u64 = 125;
 /// Writes are throttled while a full compaction runs and the SSTables exceed this percentage of the limit. The compaction's
 /// output may temporarily need as much space again as the excess.
-const DELAY_TABLES_PERCENT: u64 = 133;
+const THROTTLE_SSTABLE_PERCENT: u64 = 133;
 /// Flushes and compactions are sized as if the limit were at least this large.
-const MIN_SPACE_BYTES: u64 = 32 << 20;
+const MIN_COMPACTION_SIZING_BYTES: u64 = 32 << 20;
 /// The minimum amount of dead data that justifies a full compaction.
 const MIN_DEAD_BYTES: u64 = 1 << 20;
 /// The longest delay of one batch of writes.
@@ -45,9 +45,9 @@ pub struct Eviction<S: Storage, R: Runtime> {
     is_compacting: AtomicBool,
     /// Whether eviction has run out of candidates since the data was last within the limit. It stays set so that a trickle
     /// of keys with a TTL cannot admit unlimited other keys.
-    is_exhausted: AtomicBool,
+    is_out_of_victims: AtomicBool,
     /// The minimum size of the SSTables since the last full compaction.
-    compacted_bytes: AtomicU64,
+    post_compaction_bytes: AtomicU64,
     /// The eviction cursor, which the eviction task takes while it runs.
     evictor: Mutex<Option<Evictor>>,
 }
@@ -68,8 +68,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             is_measuring: false.into(),
             is_evicting: false.into(),
             is_compacting: false.into(),
-            is_exhausted: false.into(),
-            compacted_bytes: 0.into(),
+            is_out_of_victims: false.into(),
+            post_compaction_bytes: 0.into(),
             evictor: Mutex::default(),
         }
     }
@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     pub fn set_limit(self: &Arc<Self>, limit: DataLimit) {
         self.policy.store(limit.policy as u8, SeqCst);
         self.max_bytes.store(limit.bytes, SeqCst);
-        self.is_exhausted.store(false, SeqCst);
+        self.is_out_of_victims.store(false, SeqCst);
         self.enforce();
     }
 
@@ -101,7 +101,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     pub fn is_full(&self) -> bool {
         self.is_enabled()
             && self.data_bytes() > self.limit().bytes
-            && (self.is_exhausted.load(SeqCst) || !self.can_evict())
+            && (self.is_out_of_victims.load(SeqCst) || !self.can_evict())
     }
 
     pub fn data_bytes(&self) -> u64 {
@@ -115,10 +115,10 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             && self.cluster.supports_semantics_v4()
     }
 
-    fn update_exhaustion(&self) {
+    fn update_out_of_victims(&self) {
         let is_over = self.data_bytes() > self.limit().bytes;
         if !is_over || !self.can_evict() {
-            self.is_exhausted.store(is_over, SeqCst);
+            self.is_out_of_victims.store(is_over, SeqCst);
         }
     }
 
@@ -138,8 +138,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         }
         // The data may be far larger than a new limit, and not measured yet.
         let live_bytes = self.limit().bytes.max(store.ranges().stored_bytes() / 2);
-        (store.ranges()).conserve_space(Some(live_bytes.max(MIN_SPACE_BYTES)));
-        self.update_exhaustion();
+        (store.ranges()).conserve_space(Some(live_bytes.max(MIN_COMPACTION_SIZING_BYTES)));
+        self.update_out_of_victims();
         if store.transient_error().is_none() {
             self.start_measuring();
             self.start_evicting();
@@ -149,18 +149,20 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
 
     /// Delays a batch with writes while eviction or compaction is behind.
     pub async fn throttle(&self, commands: &[Command]) {
-        if self.is_behind() && commands.iter().any(Command::is_write) {
+        if self.should_throttle() && commands.iter().any(Command::is_write) {
             let deadline_ms = self.env.now_ms() + MAX_DELAY_MS;
-            self.env.wait_while(deadline_ms, || self.is_behind()).await;
+            self.env
+                .wait_while(deadline_ms, || self.should_throttle())
+                .await;
         }
     }
 
-    fn is_behind(&self) -> bool {
+    fn should_throttle(&self) -> bool {
         let (limit, data) = (self.limit().bytes, self.data_bytes());
         let stored = || self.env.store.ranges().stored_bytes();
-        (self.is_evicting.load(SeqCst) && data > percent(limit, DELAY_DATA_PERCENT))
+        (self.is_evicting.load(SeqCst) && data > percent(limit, THROTTLE_DATA_PERCENT))
             || (self.is_compacting.load(SeqCst)
-                && stored() > percent(limit.max(data), DELAY_TABLES_PERCENT))
+                && stored() > percent(limit.max(data), THROTTLE_SSTABLE_PERCENT))
     }
 
     fn start_measuring(self: &Arc<Self>) {
@@ -175,7 +177,13 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         self.env.spawn(async move {
             let mut failure = None;
             for range in ranges {
-                failure = this.env.store.measure(range).await.err().or(failure);
+                failure = this
+                    .env
+                    .store
+                    .measure_data_size(range)
+                    .await
+                    .err()
+                    .or(failure);
             }
             if let Some(error) = failure.filter(|_| !this.env.is_closed()) {
                 tracing::warn!(%error, "cannot measure the data for max-data");
@@ -186,7 +194,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     }
 
     fn start_evicting(self: &Arc<Self>) {
-        if self.excess().is_none() || self.is_evicting.swap(true, SeqCst) {
+        if self.eviction_target().is_none() || self.is_evicting.swap(true, SeqCst) {
             return;
         }
         let this = Arc::clone(self);
@@ -203,7 +211,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
                 this.env.sleep_ms(RETRY_DELAY_MS).await;
             }
             *this.evictor.lock() = Some(evictor);
-            this.update_exhaustion();
+            this.update_out_of_victims();
             this.is_evicting.store(false, SeqCst);
         });
     }
@@ -212,8 +220,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let stored = self.env.store.ranges().stored_bytes();
         let target = self.limit().bytes.max(self.data_bytes());
         // A snapshot pinned by a backup prevents dead records from being dropped, so another compaction would gain nothing.
-        let growth = stored.saturating_sub(self.compacted_bytes.fetch_min(stored, SeqCst));
-        if stored <= percent(target, COMPACT_TABLES_PERCENT)
+        let growth = stored.saturating_sub(self.post_compaction_bytes.fetch_min(stored, SeqCst));
+        if stored <= percent(target, COMPACTION_TRIGGER_PERCENT)
             || growth < (target / 16).max(MIN_DEAD_BYTES)
             || self.is_measuring.load(SeqCst)
             || self.is_compacting.swap(true, SeqCst)
@@ -225,7 +233,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             if let Err(error) = this.env.store.ranges().compact().await {
                 tracing::debug!(%error, "cannot compact the tables for max-data");
             }
-            this.compacted_bytes
+            this.post_compaction_bytes
                 .store(this.env.store.ranges().stored_bytes(), SeqCst);
             this.is_compacting.store(false, SeqCst);
         });

@@ -99,7 +99,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
                 increment_count: 0,
             },
         };
-        builder.log_increment(Vec::new()).await?;
+        builder.log_chunk_writes(Vec::new()).await?;
         let filled = match (plan.content, plan.kind) {
             (BuildInput::Chunks(namespace, header), _) => builder.copy(namespace, header).await,
             (BuildInput::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
@@ -148,11 +148,11 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
                 });
             }
             drop(records);
-            self.log_increment(chunks).await?;
+            self.log_chunk_writes(chunks).await?;
         }
         self.value.record = Some(header.with_id(self.value.id));
         let written = std::mem::take(&mut self.written);
-        self.log_increment(written.into_writes()).await
+        self.log_chunk_writes(written.into_writes()).await
     }
 
     async fn fill_sequence(&mut self, mut reader: Box<dyn ReadPages>) -> Result<(), BuildError> {
@@ -232,7 +232,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
                     let page = map.to_page(&entries).map_err(Abort::into_error)?;
                     self.append(&[page]).await?
                 }
-                false => self.log_increment(map.fill_table(&entries)).await?,
+                false => self.log_chunk_writes(map.fill_table(&entries)).await?,
             }
         }
         if map.may_be_packed() {
@@ -245,7 +245,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         }
         let chunks;
         (self.value, chunks) = map.finish().map_err(Abort::into_error)?;
-        self.log_increment(chunks).await
+        self.log_chunk_writes(chunks).await
     }
 
     fn sorter(&self) -> Sorter<S, R> {
@@ -297,10 +297,10 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             .await?;
         drop(pin);
         let chunks = chunks.ok_or(BuildError::Invalidated)?;
-        self.log_increment(chunks).await
+        self.log_chunk_writes(chunks).await
     }
 
-    async fn log_increment(&mut self, chunks: ChunkWrites) -> Result<(), BuildError> {
+    async fn log_chunk_writes(&mut self, chunks: ChunkWrites) -> Result<(), BuildError> {
         self.yield_and_check().await?;
         let Namespace { range, database } = self.value.context.namespace;
         let payload = build_increment_payload(&BuildIncrement {

@@ -63,10 +63,12 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             speculation = Box::pin(self.speculate(batch, &log, ranges)).await?;
         }
         if let Some((start, output)) =
-            speculation.take_if(|run| self.is_final(batch, run, ranges[0]))
+            speculation.take_if(|run| self.can_skip_validation(batch, run, ranges[0]))
         {
-            let expired_in = &output.effects.expired_in;
-            self.logs.log_expiry(expired_in, start.time_ms).await;
+            let ranges_with_expired = &output.effects.ranges_with_expired;
+            self.logs
+                .log_expiry(ranges_with_expired, start.time_ms)
+                .await;
             return Ok(output.progress);
         }
 
@@ -87,10 +89,14 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             }
         }
         let mut output = match speculation {
-            Some((start, run)) if Box::pin(self.is_valid(batch, &run, &start, now)).await? => run,
+            Some((start, run))
+                if Box::pin(self.is_speculation_valid(batch, &run, &start, now)).await? =>
+            {
+                run
+            }
             _ => self.run(batch, time_ms, None).await?,
         };
-        self.add_receipts(batch, &mut output);
+        self.add_request_ids(batch, &mut output);
         let deadline_ms = (batch.0.iter().zip(&output.progress))
             .filter(|(_, progress)| progress.has_written)
             .map(|(job, _)| self.deadline_ms(job, ranges[0]))
@@ -99,7 +105,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         (exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX))).await?;
         if log.is_solo() {
             // The effects are applied, so the replies stand even if this fails.
-            self.logs.log_expiry(&effects.expired_in, time_ms).await;
+            self.logs
+                .log_expiry(&effects.ranges_with_expired, time_ms)
+                .await;
         }
         Ok(output.progress)
     }
@@ -108,7 +116,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         match job.deadline {
             _ if self.env.has_mutation(Mutation::AppendLate) => u64::MAX,
             Deadline::At(at_ms) => at_ms,
-            Deadline::OfCall(call) => self.shards.lock(range).mux.deadline_of(call),
+            Deadline::Forwarded(call) => self.shards.lock(range).mux.deadline_of(call),
         }
     }
 
@@ -128,21 +136,28 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     }
 
     /// Whether the result of a speculative run can be returned without blocking other writes.
-    fn is_final(&self, batch: JobBatch<'_>, run: &(ReadPoint, RunOutput), range: RangeId) -> bool {
+    fn can_skip_validation(
+        &self,
+        batch: JobBatch<'_>,
+        run: &(ReadPoint, RunOutput),
+        range: RangeId,
+    ) -> bool {
         let (start, output) = run;
         // `WATCH`, scans and key counts are exact only while no write is being applied.
-        let is_isolated = !output.has_used_all_keys && !batch.commands().any(Command::has_watches);
+        let is_isolated =
+            !output.has_scanned_keyspace && !batch.commands().any(Command::has_watches);
         // On a replicated log, the run is not final if it saw an expired key, which must be logged while other writes are
         // blocked (rule 11), or if the term has changed, because the state may have been replaced.
         let is_current = |term| {
-            output.effects.expired_in.is_empty() && self.shards.term_as_leader(range) == Some(term)
+            output.effects.ranges_with_expired.is_empty()
+                && self.shards.term_as_leader(range) == Some(term)
         };
         output.effects.payloads.is_empty()
             && (!output.effects.has_read || is_isolated && start.term.is_none_or(is_current))
     }
 
     /// Whether a speculative run would have the same result now.
-    async fn is_valid(
+    async fn is_speculation_valid(
         &self,
         batch: JobBatch<'_>,
         output: &RunOutput,
@@ -164,7 +179,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
 
     /// Adds a receipt for each forwarded job that wrote: its result, which the forwarding node can find in the log if the
     /// leader fails. A read-only job needs none, because it is safe to retry.
-    fn add_receipts(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
+    fn add_request_ids(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
         for (job, progress) in batch.0.iter().zip(&output.progress) {
             if let Some(origin) = job.origin.filter(|_| progress.has_written) {
                 let receipt = Receipt {
@@ -172,7 +187,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     request: origin.request,
                     result: &job.encode_result(self.env.id, progress),
                 };
-                receipt.encode(&mut output.effects.receipts);
+                receipt.encode(&mut output.effects.request_ids);
             }
         }
     }

@@ -34,7 +34,7 @@ pub enum Deadline {
     /// A time on the monotonic clock, in milliseconds.
     At(u64),
     /// The deadline of a forwarded request, which the client's node may extend.
-    OfCall(RequestId),
+    Forwarded(RequestId),
 }
 
 impl Default for Deadline {
@@ -124,7 +124,7 @@ impl Job {
 
     /// Whether the job's client is connected to another node.
     pub fn is_forwarded(&self) -> bool {
-        matches!(self.deadline, Deadline::OfCall(_))
+        matches!(self.deadline, Deadline::Forwarded(_))
     }
 
     /// Takes the job's result. The outcome is unknown if the task that ran the job was dropped before it stored one.

@@ -57,7 +57,7 @@ impl<S: Storage, R: Runtime> KeyLocks<S, R> {
     /// overwrite their common source key would otherwise invalidate each other.
     pub fn try_acquire(&self, owner: u64, keys: &[Bytes]) -> Result<KeyLockGuard<'_, S, R>, u64> {
         let hashes = keys.iter().map(|key| hash_key(key));
-        self.env.store.key_locks().try_add(owner, hashes)?;
+        self.env.store.key_locks().try_lock(owner, hashes)?;
         self.renew();
         Ok(KeyLockGuard {
             key_locks: self,
@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> KeyLocks<S, R> {
     }
 
     pub fn renew(&self) {
-        for (owner, keys) in self.env.store.key_locks().local() {
+        for (owner, keys) in self.env.store.key_locks().local_locks() {
             self.cluster
                 .notify_members(&PeerMessage::KeyLock { owner, keys });
         }

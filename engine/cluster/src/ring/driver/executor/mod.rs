@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 
 use super::compat::follower::FollowerScripts;
 use super::proposer::retry::Attempts;
-use super::response::{JobError, NOT_UPGRADED};
+use super::response::{CLUSTER_NOT_UPGRADED, JobError};
 use super::route::{Route, cross_slot_error, range_of};
 use super::{
     Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, Proposer, RemotePages,
@@ -42,7 +42,7 @@ use trilith_store::{Runtime, Storage};
 
 /// The jobs that wait to run as the next batch.
 #[derive(Default)]
-struct Queue {
+struct JobQueue {
     jobs: Mutex<Vec<Arc<Job>>>,
     /// A FIFO lock whose holder runs all queued jobs.
     run_lock: FifoLock,
@@ -65,10 +65,10 @@ pub struct Executor<S: Storage, R: Runtime> {
     pages: Arc<RemotePages<S, R>>,
     pub key_locks: KeyLocks<S, R>,
     pub compat: FollowerScripts<S, R>,
-    builders: Arc<BuildRunner<S, R>>,
+    build_runner: Arc<BuildRunner<S, R>>,
     build_slots: Semaphore,
     /// One queue per range, and a final one for jobs that span all ranges.
-    queues: Vec<Queue>,
+    queues: Vec<JobQueue>,
     all_ranges: Vec<RangeId>,
 }
 
@@ -92,8 +92,10 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             key_locks: KeyLocks::new(handles),
             compat: FollowerScripts::new(handles, proposer, watches),
             build_slots: Semaphore::new(build::MAX_CONCURRENT_BUILDS),
-            builders: Arc::new(BuildRunner::new(handles, proposer)),
-            queues: Vec::from_iter((0..=handles.env.mode.range_count()).map(|_| Queue::default())),
+            build_runner: Arc::new(BuildRunner::new(handles, proposer)),
+            queues: Vec::from_iter(
+                (0..=handles.env.mode.range_count()).map(|_| JobQueue::default()),
+            ),
             all_ranges: handles.env.mode.ranges().collect(),
         }
     }
@@ -108,15 +110,16 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         caller: &Caller<'_>,
         buffer: &mut ResponseBuffer,
     ) {
-        let mut attempts = self.first_attempt(is_slow);
+        let mut attempts = self.new_retry_state(is_slow);
         while let [first, others @ ..] = commands
             && !buffer.is_full()
         {
             // A node may join, or a leader change, between two attempts.
-            let can_span = self.logs.can_span_ranges(consistency);
-            let scope = self.scope_of(first, can_span);
-            let has_same_scope =
-                |next: &&Command| !is_slow && (can_span || self.scope_of(next, false) == scope);
+            let can_span_ranges = self.logs.can_span_ranges(consistency);
+            let scope = self.scope_of(first, can_span_ranges);
+            let has_same_scope = |next: &&Command| {
+                !is_slow && (can_span_ranges || self.scope_of(next, false) == scope)
+            };
             let job = &commands[..=others.iter().take_while(has_same_scope).count()];
             let before = buffer.responses.len();
             // A slow job has no append deadline: only its own time limit applies.
@@ -158,11 +161,11 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 }
             }
             commands = &commands[buffer.responses.len() - before..];
-            attempts = self.first_attempt(is_slow);
+            attempts = self.new_retry_state(is_slow);
         }
     }
 
-    fn first_attempt(&self, is_slow: bool) -> Attempts {
+    fn new_retry_state(&self, is_slow: bool) -> Attempts {
         match is_slow || self.cluster.is_single_node() {
             true => Attempts::default(),
             false => Attempts::starting_at(self.env.now_ms()),
@@ -185,11 +188,11 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         })
     }
 
-    fn scope_of(&self, command: &Command, can_span: bool) -> Result<KeyScope, Reply> {
+    fn scope_of(&self, command: &Command, can_span_ranges: bool) -> Result<KeyScope, Reply> {
         let mode = self.env.mode;
         if command.first_script().is_some() && self.cluster.semantics() < 3 {
-            Err(NOT_UPGRADED)
-        } else if can_span {
+            Err(CLUSTER_NOT_UPGRADED)
+        } else if can_span_ranges {
             Ok(KeyScope::All)
         } else if Route::of(command, mode, false) == Route::CrossSlot {
             Err(cross_slot_error(command))
@@ -217,7 +220,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         job.take_result()
     }
 
-    fn queue(&self, scope: KeyScope) -> Option<&Queue> {
+    fn queue(&self, scope: KeyScope) -> Option<&JobQueue> {
         match scope {
             KeyScope::All => self.queues.last(),
             KeyScope::Range(range) => self.queues.get(range as usize),

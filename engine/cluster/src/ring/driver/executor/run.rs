@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::Executor;
 use super::job::{Job, JobBatch, KeyScope, Progress};
-use super::scans::Scans;
+use super::scans::ScriptScans;
 use crate::ring::driver::log::Effects;
 use crate::ring::ids::RangeId;
 use crate::ring::store::Overlay;
@@ -35,7 +35,7 @@ pub struct RunOutput {
     /// The encoded read set, if one was recorded.
     pub read_set: Option<Vec<u8>>,
     /// Whether the run scanned or counted keys, which exposes writes later than its snapshot.
-    pub(super) has_used_all_keys: bool,
+    pub(super) has_scanned_keyspace: bool,
     pub(super) builds: Option<Box<BuildState>>,
     pub(super) search: Option<Box<Search>>,
     /// The owner of a key lock that blocked a command.
@@ -45,7 +45,7 @@ pub struct RunOutput {
 impl RunOutput {
     /// Moves the results of a run out of its `State`.
     fn finish(&mut self, state: &mut State<'_>, authors: &[(Author, Range<usize>)]) {
-        self.effects.expired_in = std::mem::take(&mut state.ranges_with_expired);
+        self.effects.ranges_with_expired = std::mem::take(&mut state.ranges_with_expired);
         self.effects.payloads = effect_payloads(state, authors);
         (self.builds, self.search) = (state.builds.take(), state.take_search());
     }
@@ -93,7 +93,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         scope.paging = Paging::indirect(job.consistency.accepts_streaming);
         let scans = self.keyspace.run_scans(command, &job.scans).await?;
         let run = |state: &mut State<'_>| {
-            self.resume(job, state);
+            self.restore_job_state(job, state);
             let run = |metered: &mut State<'_>| run_with_scans(command, &scans, metered);
             let reply = match self.watches.are_intact(command) {
                 true => state.within_quota(command, run)?,
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
         self.env.counters.record_reads(reads.hits, reads.misses);
         output.effects.has_read = true;
-        output.has_used_all_keys = command.parts().iter().any(Command::is_keyspace_wide);
+        output.has_scanned_keyspace = command.parts().iter().any(Command::is_keyspace_wide);
         output.progress.push(Progress {
             has_written: !output.effects.payloads.is_empty(),
             ..Progress::repeat(reply, 1)
@@ -129,7 +129,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         speculative_range: Option<RangeId>,
     ) -> Result<(RunOutput, Overlay<'_, S, R>), Reply> {
         let (store, cache) = (&self.env.store, &batch.first().scans);
-        let scans = Mutex::new(Scans::new(ReplyQuota::new(store.max_command_bytes())));
+        let scans = Mutex::new(ScriptScans::new(ReplyQuota::new(store.max_command_bytes())));
         cache.lock().rewind();
         let (mut overlay, mut attempts) = (store.overlay(), 0);
         // The time is read after the state is pinned, so that no entry in that state is later.
@@ -162,7 +162,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         batch: JobBatch<'_>,
         records: &dyn Records,
         scope: &Scope,
-        scans: &Mutex<Scans>,
+        scans: &Mutex<ScriptScans>,
         may_abort: bool,
         is_speculative: bool,
     ) -> Result<RunOutput, Abort> {
@@ -176,16 +176,16 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let scanner = first.is_slow.then_some::<Scanner<'_>>(&scan);
         let mut changes = Changes::default();
         let mut state = State::new(records, &mut changes, scope.clone());
-        self.resume(first, &mut state);
+        self.restore_job_state(first, &mut state);
         let (key_locks, locked_by) = (env.store.key_locks(), Cell::new(None));
         let is_locked = |key: &[u8]| {
             let owner = key_locks.owner_of(key);
             owner.inspect(|_| locked_by.set(owner)).is_some()
         };
-        let can_span = first.scope == KeyScope::All;
-        let mut calls = ScriptContext::new(&mut state, env.mode, can_span, scanner);
+        let can_span_ranges = first.scope == KeyScope::All;
+        let mut calls = ScriptContext::new(&mut state, env.mode, can_span_ranges, scanner);
         calls.set_speculative(is_speculative);
-        if key_locks.has_any() && first.slow.lock().waits_for_key_locks() {
+        if key_locks.has_locks() && first.slow.lock().waits_for_key_locks() {
             calls.set_write_blocked(&is_locked);
         }
         let deadline = env.runtime.monotonic() + MAX_BATCH_TIME;
@@ -207,7 +207,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 }
                 // A read set cannot cover a scan, so a speculative run that scans only fills the scan cache.
                 let result = match calls.run(command) {
-                    Ok(_) if is_speculative && calls.has_used_all_keys() => Err(Interrupt::Slow),
+                    Ok(_) if is_speculative && calls.has_scanned_keyspace() => Err(Interrupt::Slow),
                     result => result,
                 };
                 output.effects.has_read |= result.is_ok();
@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 authors.push((author, first_event..calls.event_offset()));
             }
         }
-        output.has_used_all_keys = calls.has_used_all_keys();
+        output.has_scanned_keyspace = calls.has_scanned_keyspace();
         (env.counters).record_reads(state.reads.hits, state.reads.misses);
         output.finish(&mut state, &authors);
         output.locked_by = locked_by.get();

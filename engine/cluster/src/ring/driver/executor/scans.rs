@@ -7,7 +7,7 @@
 use trilith_redis::command::{Command, Reply, ReplyQuota};
 
 /// The scans of one script, over all its runs.
-pub(super) struct Scans {
+pub(super) struct ScriptScans {
     /// The initial scans of the last run with their replies, in order.
     recorded: Vec<(Command, Reply)>,
     quota: ReplyQuota,
@@ -18,7 +18,7 @@ pub(super) struct Scans {
     pub(super) pending: Option<Command>,
 }
 
-impl Scans {
+impl ScriptScans {
     pub(super) fn new(quota: ReplyQuota) -> Self {
         Self {
             recorded: Vec::new(),

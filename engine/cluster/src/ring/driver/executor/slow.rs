@@ -142,7 +142,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
 
     /// Passes the job's built values and search results to a run. If incremental building is disabled, a value must fit in
     /// memory.
-    pub(super) fn resume(&self, job: &Job, state: &mut State<'_>) {
+    pub(super) fn restore_job_state(&self, job: &Job, state: &mut State<'_>) {
         let slow = job.slow.lock();
         let may_build =
             slow.aborted_builds < MAX_ABORTED_BUILDS && slow.unused_builds < MAX_UNUSED_BUILDS;
@@ -167,7 +167,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             Some(Dependency::Build {
                 owner,
                 sources: plan.sources.iter().map(|(_, key)| key.clone()).collect(),
-                task: Box::pin(Arc::clone(&self.builders).build(plan, overlay.pin(), owner)),
+                task: Box::pin(Arc::clone(&self.build_runner).build(plan, overlay.pin(), owner)),
             })
         });
         if let Some(owner) = output.locked_by {

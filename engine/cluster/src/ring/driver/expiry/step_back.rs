@@ -21,7 +21,7 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         }
         let is_paused = |replica: &Replica| replica.clock_pause().is_some();
         for range in self.shards.select(&is_paused) {
-            if !self.shards.lock(range).mux.is_granted(range) {
+            if !self.shards.lock(range).mux.is_raft_bypassed(range) {
                 self.begin_step_back(range);
             }
         }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use super::{CUT_OFF_TIMEOUT_MS, Health};
+use super::{Health, PARTITION_TIMEOUT_MS};
 use crate::ring::driver::{Admin, Cluster, Env, Shards, View};
 use crate::ring::health::Condition;
 use crate::ring::ids::{META, RangeId};
@@ -16,7 +16,7 @@ const RETRY_DELAY_MS: u64 = 100;
 
 /// How long to wait for a leaderless range. Long enough for a node to detect that it is merely cut off from the range's
 /// leader.
-const LEADER_TIMEOUT_MS: u64 = 2 * CUT_OFF_TIMEOUT_MS;
+const LEADER_TIMEOUT_MS: u64 = 2 * PARTITION_TIMEOUT_MS;
 
 #[derive(Default)]
 pub(super) struct CatchUp {

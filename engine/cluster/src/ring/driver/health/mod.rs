@@ -23,7 +23,7 @@ use trilith_store::{Error, Runtime, Storage};
 pub use witness::Witness;
 
 /// How long a node may be cut off from a leader before it becomes unready. Long enough for several elections.
-const CUT_OFF_TIMEOUT_MS: u64 = 5_000;
+const PARTITION_TIMEOUT_MS: u64 = 5_000;
 
 /// The health signals that the host supplies to the driver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ pub struct Health<S: Storage, R: Runtime> {
     catch_up: Arc<CatchUp>,
     predecessors: Mutex<PredecessorSearch>,
     /// Locked during a check, so that conditions are published in the order of their assessments.
-    cut_off_since_ms: Mutex<Option<u64>>,
+    partitioned_since_ms: Mutex<Option<u64>>,
 }
 
 impl<S: Storage, R: Runtime> Health<S, R> {
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             host: Mutex::default(),
             catch_up: Arc::default(),
             predecessors: Mutex::default(),
-            cut_off_since_ms: Mutex::default(),
+            partitioned_since_ms: Mutex::default(),
         }
     }
 
@@ -71,13 +71,14 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             let stalled = || MuxInput::Stalled(self.env.stall.is_stalled());
             (self.shards).step_each(|shard, now| shard.step(now, stalled()));
         }
-        let (view, mut cut_off_since_ms) = (self.cluster.view(), self.cut_off_since_ms.lock());
-        let (condition, cause) = self.assess(&view, &mut cut_off_since_ms);
+        let (view, mut partitioned_since_ms) =
+            (self.cluster.view(), self.partitioned_since_ms.lock());
+        let (condition, cause) = self.assess(&view, &mut partitioned_since_ms);
         if !view.is_single_node() {
             self.record_outage(condition, &view);
         }
         let has_changed = self.cluster.set_condition(condition);
-        drop(cut_off_since_ms);
+        drop(partitioned_since_ms);
         if has_changed {
             self.shards.refresh_view_soon();
         }
@@ -89,14 +90,14 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         self.catch_up.invalidate();
     }
 
-    fn assess(&self, view: &View, cut_off_since_ms: &mut Option<u64>) -> (Condition, Cause) {
+    fn assess(&self, view: &View, partitioned_since_ms: &mut Option<u64>) -> (Condition, Cause) {
         let unreachable = self.unreachable_leader(view);
         let now_ms = self.env.now_ms();
-        *cut_off_since_ms = unreachable.and(cut_off_since_ms.or(Some(now_ms)));
-        let is_overdue = |since_ms| now_ms >= since_ms + CUT_OFF_TIMEOUT_MS;
-        let is_cut_off = cut_off_since_ms.is_some_and(is_overdue)
+        *partitioned_since_ms = unreachable.and(partitioned_since_ms.or(Some(now_ms)));
+        let is_overdue = |since_ms| now_ms >= since_ms + PARTITION_TIMEOUT_MS;
+        let is_cut_off = partitioned_since_ms.is_some_and(is_overdue)
             && !self.env.has_mutation(Mutation::ReadyWhenCutOff);
-        if let Some(unfit) = self.unfit_reason() {
+        if let Some(unfit) = self.leader_ineligibility_reason() {
             return unfit;
         }
         let Some(map) = &view.map else {
@@ -120,7 +121,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     }
 
     /// Returns the reason that the node is unfit to lead, if any.
-    fn unfit_reason(&self) -> Option<(Condition, Cause)> {
+    fn leader_ineligibility_reason(&self) -> Option<(Condition, Cause)> {
         let storage_fault =
             |condition, error: Option<Error>| Some((condition, Cause::Storage(error?)));
         if self.cluster.condition() == Condition::Stopping {

@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
             if !predecessors.contains(&node) {
                 predecessors.push(node);
             }
-            return Some(match self.admin.will_replace(map) {
+            return Some(match self.admin.will_replace_predecessor(map) {
                 true => Predecessor::PendingReplacement(node),
                 false => Predecessor::NeedsRemoval(node),
             });
@@ -54,9 +54,9 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let recorded = successors(replaced_by(&me), replaced_by).take(replaced.len());
         let observed = predecessors.iter().copied();
         let mut removed = recorded.chain(observed.filter(|node| map.removed.contains(node)));
-        let voting = removed.find(|node| match self.cluster.absent_voters() {
+        let voting = removed.find(|node| match self.cluster.unavailable_voters() {
             Some(absent) => absent.contains(node),
-            None => self.lacks_votes(map),
+            None => self.has_pending_voter_promotion(map),
         });
         if voting.is_none() && self.cluster.condition() == Condition::Ready {
             *succession = PredecessorSearch::Complete;
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
     }
 
     /// Whether the cluster map assigns this node a vote in some range whose configuration does not count that vote yet.
-    fn lacks_votes(&self, map: &ClusterMap) -> bool {
+    fn has_pending_voter_promotion(&self, map: &ClusterMap) -> bool {
         let is_voter = |replica: &Replica| {
             let configuration = replica.configuration();
             configuration.is_voter(self.env.id) && !configuration.is_joint()

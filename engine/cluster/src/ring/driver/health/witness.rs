@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::ring::driver::{Cluster, Env, Handles, Shards};
 use crate::ring::health::HealthReport;
 use crate::ring::ids::NodeId;
-use crate::ring::lineage::{Claim, LastSeenRun, RunId, Verdict, WalPosition};
+use crate::ring::lineage::{AdmissionVerdict, LastSeenRun, LineageClaim, RunId, WalPosition};
 use crate::ring::mux::MuxInput;
 use crate::ring::replica::{Mutation, Replica};
 use trilith_store::sorted::SortedMap;
@@ -32,11 +32,11 @@ pub struct Witness<S: Storage, R: Runtime> {
     last_seen_runs: Mutex<SortedMap<NodeId, LastSeenRun>>,
     /// When each duplicate process first connected, by its random start token. A duplicate claims the node ID of a process
     /// that is still reachable.
-    duplicates: Mutex<SortedMap<u64, u64>>,
+    duplicates_first_seen_ms: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
     /// Whether the replicas are durably marked as possibly having lost entries, after a rollback.
     has_marked_replicas_lossy: Arc<AtomicBool>,
-    fatal_verdict: OnceLock<Verdict>,
+    fatal_verdict: OnceLock<AdmissionVerdict>,
 }
 
 impl<S: Storage, R: Runtime> Witness<S, R> {
@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             shards: Arc::clone(&handles.shards),
             started_ms: handles.env.now_ms(),
             last_seen_runs: Mutex::new(handles.env.options.health.last_seen_runs.clone()),
-            duplicates: Mutex::default(),
+            duplicates_first_seen_ms: Mutex::default(),
             is_rolled_back: AtomicBool::new(false),
             has_marked_replicas_lossy: Arc::default(),
             fatal_verdict: OnceLock::new(),
@@ -82,8 +82,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         seen.run == run
     }
 
-    pub fn claim(&self) -> Claim {
-        Claim {
+    pub fn claim(&self) -> LineageClaim {
+        LineageClaim {
             lineage: self.env.options.health.lineage.clone(),
             has_marked_replicas_lossy: self.has_marked_replicas_lossy.load(SeqCst),
         }
@@ -91,10 +91,10 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
 
     /// Decides whether to admit a process that connected from `address`, and if so records it as the member's current
     /// process.
-    pub fn verify(&self, node: NodeId, address: &str, claim: &Claim) -> Verdict {
+    pub fn verify(&self, node: NodeId, address: &str, claim: &LineageClaim) -> AdmissionVerdict {
         let map = self.cluster.map();
         if (map.as_ref()).is_some_and(|map| map.replacements.replaced.contains_key(&node)) {
-            return Verdict::Replaced;
+            return AdmissionVerdict::Replaced;
         }
         let (run, mut sightings) = (claim.lineage.current(), self.last_seen_runs.lock());
         let position = WalPosition::default();
@@ -104,18 +104,18 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             sightings.entry(node).or_insert(first_seen);
         }
         let Some(seen) = sightings.get_mut(&node).filter(|seen| seen.run != run) else {
-            return Verdict::Admitted;
+            return AdmissionVerdict::Admitted;
         };
         let member = map.as_ref().and_then(|map| map.members.get(&node));
         let verdict = match member.map(|member| member.address.as_str()) {
-            _ if self.env.has_mutation(Mutation::AdmitCopies) => Verdict::Admitted,
+            _ if self.env.has_mutation(Mutation::AdmitCopies) => AdmissionVerdict::Admitted,
             // A removed node must be admitted so that it can be notified of its removal.
-            None if map.is_some() => Verdict::Admitted,
+            None if map.is_some() => AdmissionVerdict::Admitted,
             // Without the member's address, a rollback cannot be distinguished from a copied data directory.
-            None if !claim.lineage.continues(seen) => Verdict::Undecided,
+            None if !claim.lineage.descends_from(seen) => AdmissionVerdict::Undecided,
             known => self.verify_successor(node, seen, claim, known.unwrap_or(address), address),
         };
-        if verdict == Verdict::Admitted {
+        if verdict == AdmissionVerdict::Admitted {
             *seen = first_seen;
             self.cluster.record_restart(node);
         }
@@ -128,10 +128,10 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         &self,
         node: NodeId,
         seen: &LastSeenRun,
-        claim: &Claim,
+        claim: &LineageClaim,
         map_address: &str,
         address: &str,
-    ) -> Verdict {
+    ) -> AdmissionVerdict {
         let (now_ms, reports) = (self.env.now_ms(), self.cluster.reports());
         let run = claim.lineage.current();
         let is_reached = |run: RunId| {
@@ -143,37 +143,44 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         let is_warmed_up =
             self.started_ms <= since_ms && !self.env.outages.was_suspended_since(since_ms, now_ms);
         if is_reached(seen.run) {
-            let mut duplicates = self.duplicates.lock();
-            duplicates.retain(|_, first_ms| now_ms < *first_ms + 10 * COPY_DETECTION_MS);
-            let first_ms = *duplicates.entry(run.token).or_insert(now_ms);
+            let mut duplicates_first_seen_ms = self.duplicates_first_seen_ms.lock();
+            duplicates_first_seen_ms
+                .retain(|_, first_ms| now_ms < *first_ms + 10 * COPY_DETECTION_MS);
+            let first_ms = *duplicates_first_seen_ms.entry(run.token).or_insert(now_ms);
             match now_ms >= first_ms + MAX_OVERLAP_MS + self.cluster.timeout_extension_ms() {
-                true => Verdict::Duplicate(map_address.to_owned()),
-                false => Verdict::Undecided,
+                true => AdmissionVerdict::Duplicate(map_address.to_owned()),
+                false => AdmissionVerdict::Undecided,
             }
         } else if address != map_address && !is_warmed_up {
-            Verdict::Undecided
-        } else if claim.lineage.continues(seen) || is_reached(run) && address != map_address {
+            AdmissionVerdict::Undecided
+        } else if claim.lineage.descends_from(seen) || is_reached(run) && address != map_address {
             // Another member may have admitted the process after a rollback was repaired, which this node missed.
-            Verdict::Admitted
+            AdmissionVerdict::Admitted
         } else if address != map_address {
-            Verdict::Copy(map_address.to_owned())
+            AdmissionVerdict::Copy(map_address.to_owned())
         } else if claim.has_marked_replicas_lossy {
-            Verdict::Admitted
+            AdmissionVerdict::Admitted
         } else {
-            Verdict::RolledBack
+            AdmissionVerdict::RolledBack
         }
     }
 
     /// Acts on the verdict of a member that this node has admitted. Returns whether it has just marked the local replicas
     /// as possibly having lost entries.
-    pub fn on_verdict(&self, witness: NodeId, verdict: Verdict) -> bool {
+    pub fn on_verdict(&self, witness: NodeId, verdict: AdmissionVerdict) -> bool {
         match verdict {
-            Verdict::Admitted | Verdict::Undecided => false,
-            Verdict::RolledBack if !self.is_sole_voter() => self.mark_replicas_lossy(witness),
+            AdmissionVerdict::Admitted | AdmissionVerdict::Undecided => false,
+            AdmissionVerdict::RolledBack if !self.is_sole_voter() => {
+                self.mark_replicas_lossy(witness)
+            }
             // The sender has admitted a copy of this data directory, which the other members are about to expel.
-            Verdict::Copy(_) | Verdict::Duplicate(_) if self.is_established() => false,
+            AdmissionVerdict::Copy(_) | AdmissionVerdict::Duplicate(_)
+                if self.is_admitted_incumbent() =>
+            {
+                false
+            }
             verdict => {
-                self.expel(verdict);
+                self.stop_with_verdict(verdict);
                 false
             }
         }
@@ -194,7 +201,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             && !self.shards.select(&is_only_voter).is_empty()
     }
 
-    fn is_established(&self) -> bool {
+    fn is_admitted_incumbent(&self) -> bool {
         let me = (self.env.id, self.env.options.health.lineage.current().token);
         self.env.now_ms() >= self.started_ms + COPY_DETECTION_MS
             && (self.cluster.reports().values()).any(|report| report.reaches.contains(&me))
@@ -227,14 +234,14 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     /// Stops the node if the cluster map lists it as replaced, before any leader can have its replicas destroyed.
-    pub fn check_map(&self) {
+    pub fn stop_if_replaced(&self) {
         let view = self.cluster.view();
         if (view.map.as_ref()).is_some_and(|map| map.replacements.replaced.contains_key(&view.me)) {
-            self.expel(Verdict::Replaced);
+            self.stop_with_verdict(AdmissionVerdict::Replaced);
         }
     }
 
-    fn expel(&self, verdict: Verdict) {
+    fn stop_with_verdict(&self, verdict: AdmissionVerdict) {
         if self.fatal_verdict.set(verdict).is_ok() {
             let detail = "the other members do not admit this data directory";
             let error = Error::new(ErrorKind::Invalid, "joining the cluster", detail);
@@ -242,7 +249,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    pub fn fatal_verdict(&self) -> Option<&Verdict> {
+    pub fn fatal_verdict(&self) -> Option<&AdmissionVerdict> {
         self.fatal_verdict.get()
     }
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::cluster::messages::REQUEST_TIMEOUT_MS;
-use super::response::{RETRY_TIMEOUT_MS, error_of_parts, into_reply};
+use super::response::{RETRY_TIMEOUT_MS, into_reply, merge_part_errors};
 use super::{
     Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Proposer, ResponseBuffer, Shards,
 };
@@ -106,7 +106,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
                 }
             }
             if let Some(node) = remote_node
-                && let Outcome::Done { reply, .. } = self.read_keys_at(node, command, level).await
+                && let Outcome::Done { reply, .. } =
+                    self.forward_key_read(node, command, level).await
             {
                 return reply;
             }
@@ -124,7 +125,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     /// Forwards a count or scan to another node, which runs it on the keys that it serves.
-    async fn read_keys_at(&self, to: NodeId, command: &Command, level: ReadLevel) -> Outcome {
+    async fn forward_key_read(&self, to: NodeId, command: &Command, level: ReadLevel) -> Outcome {
         let timeout_ms = match command.split_database().1 {
             Command::Keys(_) | Command::ScanRange(_) => FULL_SCAN_TIMEOUT_MS,
             _ => REQUEST_TIMEOUT_MS,
@@ -146,9 +147,12 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         // List the ranges first: the check below would not cover a range whose leadership is won after it.
         let ranges = &self.shards.served_ranges();
         // A new leader may not yet have applied writes that its predecessor acknowledged.
-        let is_taking_over = |replica: &Replica| replica.id() != META && replica.is_taking_over();
+        let is_applying_previous_terms =
+            |replica: &Replica| replica.id() != META && replica.is_applying_previous_terms();
         let is_current = match self.env.mode {
-            Mode::Cluster => level == ReadLevel::Weak || !self.shards.any(is_taking_over),
+            Mode::Cluster => {
+                level == ReadLevel::Weak || !self.shards.any(is_applying_previous_terms)
+            }
             Mode::Standalone => self.logs.read_barrier(0, level).await.is_ok(),
         };
         if !is_current {
@@ -206,7 +210,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         self.proposer
             .run(ops, consistency, &Caller::internal(), &mut buffer)
             .await;
-        error_of_parts(command, &buffer.responses).map_or(Reply::OK, into_reply)
+        merge_part_errors(command, &buffer.responses).map_or(Reply::OK, into_reply)
     }
 
     async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {

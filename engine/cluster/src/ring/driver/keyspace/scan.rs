@@ -20,7 +20,7 @@ const MAX_SCAN_COUNT: usize = 100_000;
 const MAX_HASH_PAGE_BYTES: usize = 2 << 20;
 
 /// A SCAN request, and the keys collected for its reply so far.
-struct Page<'a> {
+struct ScanPage<'a> {
     scan: &'a ScanArgs,
     database: u8,
     keys: Vec<Bytes>,
@@ -101,7 +101,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     ) -> Result<Reply> {
         let (first, position) = self.cursors.lock().resolve(scan.cursor);
         let budget = KeyBudget::new(scan.count.clamp(1, MAX_SCAN_COUNT as u64) as usize);
-        let mut page = Page {
+        let mut page = ScanPage {
             scan,
             database,
             keys: Vec::new(),
@@ -125,7 +125,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     /// Adds keys of a range to a page. Returns the start of the next page if this page is full.
     async fn fill_page(
         &self,
-        page: &mut Page<'_>,
+        page: &mut ScanPage<'_>,
         range: u16,
         from: &Position,
     ) -> Result<Option<Position>> {

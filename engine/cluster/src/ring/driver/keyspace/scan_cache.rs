@@ -56,7 +56,7 @@ impl ScanCache {
         let recording = self.written.as_ref();
         let Some(written) = recording.and_then(|keys| keys.lock().in_database(database)) else {
             *self = Self::default();
-            self.written = Some(recorder.record());
+            self.written = Some(recorder.start_recording());
             return None;
         };
         let index = self.unused.iter().position(|(scan, _)| scan == command)?;

@@ -19,14 +19,14 @@ pub(super) struct WrittenKeys {
     /// Each key is prefixed with its database number.
     keys: BTreeSet<Bytes>,
     bytes: usize,
-    has_gaps: bool,
+    is_incomplete: bool,
 }
 
 impl WrittenKeys {
     /// Returns the written keys of a database, or `None` if the recording is incomplete.
     pub(super) fn in_database(&self, database: u8) -> Option<Vec<Bytes>> {
         let keys = self.keys.iter().filter(|key| key[0] == database);
-        (!self.has_gaps).then(|| keys.map(|key| key.slice(1..)).collect())
+        (!self.is_incomplete).then(|| keys.map(|key| key.slice(1..)).collect())
     }
 
     fn add(&mut self, database: u8, key: &[u8]) {
@@ -39,7 +39,7 @@ impl WrittenKeys {
     }
 
     fn abandon(&mut self) {
-        (self.keys, self.has_gaps) = (BTreeSet::new(), true);
+        (self.keys, self.is_incomplete) = (BTreeSet::new(), true);
     }
 }
 
@@ -52,7 +52,7 @@ pub(super) struct KeyRecorder {
 
 impl KeyRecorder {
     /// Begins a recording, which ends when the result is dropped.
-    pub(super) fn record(&self) -> Arc<Mutex<WrittenKeys>> {
+    pub(super) fn start_recording(&self) -> Arc<Mutex<WrittenKeys>> {
         let (written, mut recordings) = (Arc::default(), self.recordings.lock());
         recordings.retain(|recording| recording.strong_count() > 0);
         recordings.push(Arc::downgrade(&written));
@@ -66,7 +66,7 @@ impl KeyRecorder {
             recording.upgrade().is_some_and(|written| {
                 let mut written = written.lock();
                 change(&mut written);
-                !written.has_gaps
+                !written.is_incomplete
             })
         });
         self.is_enabled.store(!recordings.is_empty(), SeqCst);

@@ -21,7 +21,7 @@ impl<S: Storage, R: Runtime> Clocks<S, R> {
     pub fn time_of(&self, range: RangeId) -> u64 {
         let mut shard = self.shards.lock(range);
         let now = self.env.now();
-        if !shard.mux.is_granted(range) {
+        if !shard.mux.is_raft_bypassed(range) {
             return shard.mux.read_clock(range, now).unwrap_or(now.wall_ms);
         }
         let mut owned = self.owned.lock(|| now);
@@ -32,7 +32,7 @@ impl<S: Storage, R: Runtime> Clocks<S, R> {
 
     /// Returns the clock time of any local data range, or 0 if there is none. The meta range's clock is unsuitable, because
     /// it never steps back.
-    pub fn data_time(&self) -> u64 {
+    pub fn data_range_time(&self) -> u64 {
         let local = (self.env.mode.ranges()).find(|&range| self.shards.has_replica(range));
         local.map_or(0, |range| self.time_of(range))
     }

@@ -75,7 +75,7 @@ impl Op<'_> {
     }
 
     /// Counts a failed attempt, and returns the operation for a retry.
-    pub fn retried(mut self) -> Self {
+    pub fn into_retry(mut self) -> Self {
         self.failed_attempts += 1;
         self
     }

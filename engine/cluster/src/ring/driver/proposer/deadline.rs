@@ -36,7 +36,9 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         }
         // If the client is still connected, time in which this process was suspended does not count.
         let pause_ms = now_ms.saturating_sub(env.deadline_clock_ms());
-        let paused_ms = env.outages.suspended_since_ms(start_ms, pause_ms, now_ms);
+        let paused_ms = env
+            .outages
+            .suspension_overlap_ms(start_ms, pause_ms, now_ms);
         let extension_ms = transfer_ms.max(self.cluster.timeout_extension_ms());
         let deadline_ms = start_ms + RETRY_TIMEOUT_MS + extension_ms + paused_ms;
         if caller.is_disconnected() {
@@ -50,10 +52,12 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     }
 
     /// On a failed node, which ends all requests immediately, waits until no leader can still append a forwarded write.
-    pub(super) async fn await_forwarded(&self) {
+    pub(super) async fn await_forwarded_write_deadline(&self) {
         if self.env.failure().is_some() {
             let shards = self.shards.lock_each();
-            let until_ms = shards.map(|shard| shard.mux.forwarded_until_ms()).max();
+            let until_ms = shards
+                .map(|shard| shard.mux.latest_forwarded_deadline_ms())
+                .max();
             let left_ms = until_ms.unwrap_or(0).saturating_sub(self.env.now_ms());
             self.env.sleep_ms(left_ms).await;
         }

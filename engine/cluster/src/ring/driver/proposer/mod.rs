@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::env::memory::{COMMAND_OVERHEAD_BYTES, Reservation};
-use super::response::{NOT_UPGRADED, RETRY_TIMEOUT_MS};
+use super::response::{CLUSTER_NOT_UPGRADED, RETRY_TIMEOUT_MS};
 use super::{
     Caller, Cluster, Consistency, Env, Expiry, Failure, Handles, Kind, Logs, Op, Response, Shards,
 };
@@ -70,12 +70,12 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         let Some(_memory) = self.reserve(bytes, resolver.start_ms).await else {
             return (ops.iter()).for_each(|op| buffer.set(op.index, Err(Failure::TooBusy)));
         };
-        self.prepare(&mut ops, buffer).await;
+        self.admit_and_prefetch(&mut ops, buffer).await;
         let (mut backoff_ms, mut was_leaderless) = (0, false);
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, consistency);
             if self.env.keeps_reserve() {
-                Box::pin(self.logs.solo.await_ownership(&round, resolver.start_ms)).await;
+                Box::pin(self.logs.solo.await_fast_path(&round, resolver.start_ms)).await;
             }
             if round.iter().any(Op::is_write) {
                 let deadline = self.deadline(resolver.start_ms, bytes, was_leaderless, caller);
@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             let outcomes = || round.iter().flat_map(|op| &op.outcome);
             was_leaderless = outcomes().any(|outcome| matches!(outcome, Outcome::NotLeader(_)));
             if outcomes().any(|outcome| matches!(outcome, Outcome::Unknown)) {
-                Box::pin(self.await_forwarded()).await;
+                Box::pin(self.await_forwarded_write_deadline()).await;
             }
             let mut result = resolver.resolve_round(round, buffer).await;
             // Retries must precede the later operations on their ranges.
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         buffer.responses.swap_remove(0)
     }
 
-    pub async fn run_on(
+    pub async fn run_on_range(
         &self,
         range: RangeId,
         command: &Command,
@@ -137,7 +137,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             Some(Quota::Memory(_)) => false,
         };
         if is_too_new {
-            return Err(NOT_UPGRADED);
+            return Err(CLUSTER_NOT_UPGRADED);
         }
         let (kind, payload) = match command.needs_entry() {
             true => (Kind::Write, payload()),
@@ -209,7 +209,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     }
 
     /// Waits until the store admits the writes, and reads ahead the records that they need.
-    async fn prepare(&self, ops: &mut Vec<Op<'_>>, buffer: &mut ResponseBuffer) {
+    async fn admit_and_prefetch(&self, ops: &mut Vec<Op<'_>>, buffer: &mut ResponseBuffer) {
         let store = &self.env.store;
         if ops.len() > 1 {
             // Only reads are prefetched here; the applier prefetches for writes.

@@ -3,7 +3,7 @@
 use super::Proposer;
 use super::read::ReadResult;
 use super::response_buffer::ResponseBuffer;
-use crate::ring::driver::response::from_entry;
+use crate::ring::driver::response::from_applied_reply;
 use crate::ring::driver::{Consistency, Failure, Kind, Op, Response};
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::RangeId;
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             let is_stale = |at| is_read && self.proposer.is_stale(range, at, self.consistency);
             let resolution = match outcome.filter(|_| !is_read || !retried.contains(&range)) {
                 None => Resolution::RetryNow(op),
-                Some(_) if is_read && buffer.ends_before(index) => continue,
+                Some(_) if is_read && buffer.cut_off_if_full(index) => continue,
                 Some(Outcome::Done { at, .. }) if is_stale(at) => self.retry_read(Op {
                     next_node: None,
                     ..op
@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                     Resolution::Respond(Ok(reply))
                 }
                 Some(Outcome::Done { reply, .. }) => {
-                    buffer.set(index, from_entry(reply));
+                    buffer.set(index, from_applied_reply(reply));
                     result.has_progressed = true;
                     continue;
                 }
@@ -124,7 +124,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                     Resolution::RetryNow(op)
                 }
                 None => self.retry_read(op),
-                next_node => Resolution::RetryNow(Op { next_node, ..op }.retried()),
+                next_node => Resolution::RetryNow(Op { next_node, ..op }.into_retry()),
             },
             Ok(ReadResult::Retry) => self.retry_read(op),
             // The local replica has just been destroyed.
@@ -139,13 +139,13 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
     fn resolve_failure<'a>(&self, mut op: Op<'a>, outcome: Outcome) -> Resolution<'a> {
         let (proposer, start_ms) = (self.proposer, self.start_ms);
         let is_read_only = outcome == Outcome::Rejected(Rejection::ReadOnly);
-        if is_read_only && proposer.logs.solo.waits_for_space(&op, start_ms) {
+        if is_read_only && proposer.logs.solo.should_retry_when_full(&op, start_ms) {
             return Resolution::RetryLater(op);
         } else if op.is_piggybacked && outcome == Outcome::Unknown {
-            return Resolution::Respond(Err(Failure::Overtaken));
+            return Resolution::Respond(Err(Failure::ReadOvertakenByWrite));
         } else if op.is_write() {
             let response = proposer.resolve_write(&outcome, &mut op.no_quorum_since_ms, start_ms);
-            return response.map_or(Resolution::RetryLater(op.retried()), Resolution::Respond);
+            return response.map_or(Resolution::RetryLater(op.into_retry()), Resolution::Respond);
         } else if let Some(reply) = proposer.final_rejection(&outcome) {
             return Resolution::Respond(Ok(reply));
         }
@@ -165,7 +165,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
     fn retry_read<'a>(&self, op: Op<'a>) -> Resolution<'a> {
         match self.proposer.has_timed_out(self.start_ms) {
             true => Resolution::Respond(Err(Failure::NoLeader)),
-            false => Resolution::RetryLater(op.retried()),
+            false => Resolution::RetryLater(op.into_retry()),
         }
     }
 }

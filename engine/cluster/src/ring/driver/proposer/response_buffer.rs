@@ -25,7 +25,7 @@ pub struct ResponseBuffer {
     is_resumable: bool,
     bytes: u64,
     /// The number of commands with replies of unknown size that `window` has counted so far.
-    unsized_count: usize,
+    unknown_size_count: usize,
     /// The number of responses before the current command group.
     group_start: usize,
     /// The number of commands in the current group. Operations with higher indexes are the per-slot parts of multi-slot
@@ -36,7 +36,7 @@ pub struct ResponseBuffer {
     /// The multi-slot command whose parts are being read, and the quota for their replies.
     part_quota: Option<(usize, ReplyQuota)>,
     /// The index of the last command for which a write was submitted.
-    last_write: usize,
+    last_write_index: usize,
     /// The index of the first command that the caller must resubmit.
     end: Option<usize>,
 }
@@ -59,13 +59,13 @@ impl ResponseBuffer {
         if !self.is_resumable || commands.len() <= INITIAL_WINDOW {
             return commands;
         }
-        let fitting = MAX_BUFFERED_BYTES * self.unsized_count as u64 / self.bytes.max(1);
+        let fitting = MAX_BUFFERED_BYTES * self.unknown_size_count as u64 / self.bytes.max(1);
         let window = fitting.clamp(INITIAL_WINDOW as u64, MAX_WINDOW as u64);
-        let end = self.unsized_count + window as usize;
+        let end = self.unknown_size_count + window as usize;
         let fits = |command: &&Command| {
             let is_unsized = is_unsized(command);
-            let fits = !is_unsized || self.unsized_count < end;
-            self.unsized_count += usize::from(is_unsized && fits);
+            let fits = !is_unsized || self.unknown_size_count < end;
+            self.unknown_size_count += usize::from(is_unsized && fits);
             fits
         };
         &commands[..commands.iter().take_while(fits).count()]
@@ -78,7 +78,7 @@ impl ResponseBuffer {
         let len = self.group_start + commands + owners.len();
         self.responses.resize(len, Err(Failure::Unknown));
         (self.group_len, self.part_commands) = (commands, owners);
-        (self.part_quota, self.last_write) = (None, 0);
+        (self.part_quota, self.last_write_index) = (None, 0);
     }
 
     /// Removes and returns the responses to the parts of the current group's multi-slot commands.
@@ -119,7 +119,7 @@ impl ResponseBuffer {
 
     /// Records that a write was submitted, so that the batch is not cut off before it.
     pub fn record_write(&mut self, operation: usize) {
-        self.last_write = self.last_write.max(self.command_of(operation));
+        self.last_write_index = self.last_write_index.max(self.command_of(operation));
     }
 
     /// Whether an operation lies beyond the early end of the batch.
@@ -128,9 +128,9 @@ impl ResponseBuffer {
     }
 
     /// If the buffer is full, ends the batch before this read. Returns whether the read is cut off.
-    pub fn ends_before(&mut self, operation: usize) -> bool {
+    pub fn cut_off_if_full(&mut self, operation: usize) -> bool {
         let command = self.command_of(operation);
-        if self.is_full() && command > self.last_write {
+        if self.is_full() && command > self.last_write_index {
             self.end.get_or_insert(command);
         }
         self.is_cut_off(operation)

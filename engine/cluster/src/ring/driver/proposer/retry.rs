@@ -53,7 +53,9 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             Outcome::Rejected(Rejection::Invalid(InvalidRequest::TooManyReplicas)) => {
                 Some(TOO_MANY_REPLICAS)
             }
-            Outcome::Rejected(Rejection::ReadOnly) if self.env.lacked_space() => Some(STORAGE_FULL),
+            Outcome::Rejected(Rejection::ReadOnly) if self.env.was_storage_full() => {
+                Some(STORAGE_FULL)
+            }
             Outcome::Rejected(Rejection::ReadOnly) => Some(
                 (self.env.store.transient_error()).map_or(READ_ONLY, |error| Reply::from(&error)),
             ),
@@ -109,7 +111,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         let start_ms = *attempts.start_ms.get_or_insert(self.env.now_ms());
         attempts.was_leaderless = matches!(outcome, Outcome::NotLeader(_));
         if *outcome == Outcome::Unknown {
-            self.await_forwarded().await;
+            self.await_forwarded_write_deadline().await;
         }
         let response = self.resolve_write(outcome, &mut attempts.no_quorum_since_ms, start_ms);
         if response.is_none() {

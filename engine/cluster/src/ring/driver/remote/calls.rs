@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ring::driver::log::ReplicatedLog;
-use crate::ring::driver::response::{ATOMIC_LIMIT, MAX_ATOMIC_BYTES};
+use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, MAX_ATOMIC_BYTES};
 use crate::ring::driver::{Consistency, ImportResult, Service};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
@@ -209,7 +209,7 @@ fn export(commands: &[Command], with_code: bool) -> Result<Vec<ExportedCommand>,
         let exported = ExportedCommand::new(command, with_code && prefix.is_empty());
         bytes += exported.bytes();
         match prefix.is_empty() {
-            true if bytes > MAX_ATOMIC_BYTES => return Err(ATOMIC_LIMIT),
+            true if bytes > MAX_ATOMIC_BYTES => return Err(ATOMIC_WRITE_TOO_LARGE),
             false if bytes > MAX_JOB_BYTES => break,
             _ => prefix.push(exported),
         }

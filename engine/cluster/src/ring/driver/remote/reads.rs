@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::pages::RemotePages;
 use crate::ring::driver::proposer::read::ReadResult;
-use crate::ring::driver::requests::done;
+use crate::ring::driver::requests::done_outcome;
 use crate::ring::driver::{Cluster, Env, Handles, Keyspace, Proposer, Shards};
 use crate::ring::effect::{Input, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
         };
         if command.bypasses_apply() {
             return match self.keyspace.read_keys_locally(&command, level).await {
-                Some(reply) => done(reply, 0),
+                Some(reply) => done_outcome(reply, 0),
                 None => Outcome::NotLeader(None),
             };
         }
@@ -116,7 +116,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
             let read =
                 (self.proposer).read_state(range, &command, read_index, has_advanced_clock, paging);
             match read.await {
-                Ok(ReadResult::Reply(reply)) => return done(reply, index),
+                Ok(ReadResult::Reply(reply)) => return done_outcome(reply, index),
                 Ok(ReadResult::StaleClock) if self.shards.leads(range) => has_advanced_clock = true,
                 Ok(ReadResult::StaleClock) => {
                     return Outcome::NotLeader(self.shards.leader_of(range));

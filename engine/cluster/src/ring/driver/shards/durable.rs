@@ -15,7 +15,7 @@ type ReplicaId = (RangeId, LogId);
 /// The appends of a shard that are not durable yet.
 #[derive(Default)]
 pub(super) struct PendingAppends {
-    written: SyncQueue,
+    unsynced: SyncQueue,
     synced: SyncQueue,
     /// The last synced append of each replica that has a sync in progress.
     syncing: SortedMap<ReplicaId, u64>,
@@ -66,19 +66,19 @@ impl PendingAppends {
         } else if self.syncing.contains_key(&replica) {
             self.blocked.insert(replica, (append, ticket));
         } else {
-            self.written.add(replica, append, ticket, false);
+            self.unsynced.add(replica, append, ticket, false);
         }
     }
 
     /// Takes the batches that can be made durable now.
     pub(super) fn start_batches(&mut self) -> impl Iterator<Item = SyncBatch> + use<> {
-        let batches = [self.written.start_batch(), self.synced.start_batch()];
+        let batches = [self.unsynced.start_batch(), self.synced.start_batch()];
         batches.into_iter().flatten()
     }
 
     pub(super) fn finish_batch(&mut self, batch: &SyncBatch) {
         if !batch.synced {
-            self.written.is_busy = false;
+            self.unsynced.is_busy = false;
             return;
         }
         self.synced.is_busy = false;
@@ -89,14 +89,14 @@ impl PendingAppends {
             }
             self.syncing.remove(replica);
             if let Some((append, ticket)) = self.blocked.remove(replica) {
-                self.written.add(*replica, append, ticket, false);
+                self.unsynced.add(*replica, append, ticket, false);
             }
         }
     }
 
     pub(super) fn is_idle(&self) -> bool {
         // `blocked` only has replicas with a synced append in progress.
-        self.written.is_idle() && self.synced.is_idle()
+        self.unsynced.is_idle() && self.synced.is_idle()
     }
 }
 
@@ -126,7 +126,7 @@ mod tests {
     }
 
     /// Returns the state in which the first append of range 1 is being synced.
-    fn syncing() -> PendingAppends {
+    fn with_sync_in_progress() -> PendingAppends {
         let mut pending = PendingAppends::default();
         pending.add(replica(1), 1, Ticket::default(), true);
         assert_eq!(started_batches(&mut pending), [(true, vec![(1, 1)])]);
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn entries_do_not_wait_for_the_sync_of_another_range() {
-        let mut pending = syncing();
+        let mut pending = with_sync_in_progress();
         pending.add(replica(2), 1, Ticket::default(), false);
         assert_eq!(started_batches(&mut pending), [(false, vec![(2, 1)])]);
         pending.add(replica(2), 2, Ticket::default(), false);
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn an_unsynced_append_waits_for_the_sync_of_its_range() {
-        let mut pending = syncing();
+        let mut pending = with_sync_in_progress();
         pending.add(replica(1), 2, Ticket::default(), false);
         assert_eq!(started_batches(&mut pending), []);
         assert!(!pending.is_idle());
@@ -158,8 +158,8 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_range_is_not_synced_indefinitely() {
-        let mut pending = syncing();
+    fn unsynced_appends_of_a_busy_range_do_not_prolong_its_sync() {
+        let mut pending = with_sync_in_progress();
         pending.add(replica(1), 2, Ticket::default(), false);
         pending.finish_batch(&batch(true, 1, 1));
         // Append again before the next batch is durable.
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_sync_covers_earlier_unsynced_appends() {
-        let mut pending = syncing();
+        let mut pending = with_sync_in_progress();
         pending.add(replica(1), 2, Ticket::default(), false);
         pending.add(replica(1), 3, Ticket::default(), true);
         pending.add(replica(1), 4, Ticket::default(), false);

@@ -50,7 +50,7 @@ pub struct EffectQueue<S: Storage, R: Runtime> {
     barrier_count: usize,
     pub snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
     /// Pipelined reads that each run when the preceding write's entry is applied (piggybacked reads).
-    pub piggybacked: Vec<PositionedRead<S, R>>,
+    pub piggybacked_reads: Vec<PositionedRead<S, R>>,
     /// The number of client writes that this node has accepted for the range.
     pub writes: u64,
     /// The number of client reads that this node has accepted for the range.
@@ -66,7 +66,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
             is_in_barrier: false,
             barrier_count: 0,
             snapshots: SortedMap::new(),
-            piggybacked: Vec::new(),
+            piggybacked_reads: Vec::new(),
             writes: 0,
             reads: 0,
         }
@@ -109,9 +109,9 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
     }
 
     /// Takes the reads that wait for the entries up to `upto` to be applied, in log order.
-    pub fn take_piggybacked(&mut self, upto: Index) -> Vec<PositionedRead<S, R>> {
+    pub fn take_piggybacked_reads(&mut self, upto: Index) -> Vec<PositionedRead<S, R>> {
         let is_due = |(after, _): &mut PositionedRead<S, R>| after.index <= upto;
-        let mut due: Vec<_> = self.piggybacked.extract_if(.., is_due).collect();
+        let mut due: Vec<_> = self.piggybacked_reads.extract_if(.., is_due).collect();
         // Sort, because reads of entries that have since been overwritten may be among them.
         sort_cold_by_key(&mut due, |(after, _)| after.index);
         due
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_waited_for_a_barrier_are_logged_first() {
+    fn appends_queued_behind_a_barrier_are_not_overtaken() {
         let mut queue = empty_queue();
         queue.push(QueueItem::Effect(Effect::Destroy));
         assert!(queue.next().is_some());

@@ -98,7 +98,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         index: usize,
         job: StorageJob<S, R>,
     ) -> Option<Completion<S, R>> {
-        if job.is_long() {
+        if job.is_long_running() {
             self.spawn_long_job(index, job);
             return None;
         }
@@ -175,7 +175,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             map_version: 0,
             messages: vec![PeerMessage::Response { request, outcome }],
         };
-        self.step(self.sender_of(request), |shard, now| {
+        self.step(self.shard_of_request(request), |shard, now| {
             shard.step(now, MuxInput::Packet(response))
         });
     }

@@ -50,7 +50,7 @@ pub enum StorageJob<S: Storage, R: Runtime> {
 
 impl<S: Storage, R: Runtime> StorageJob<S, R> {
     /// Whether the job may keep a CPU or the disk busy for long, and can run in the background.
-    pub(super) fn is_long(&self) -> bool {
+    pub(super) fn is_long_running(&self) -> bool {
         matches!(
             self,
             // Creating a replica in place of an earlier one may scan the whole hash table.
@@ -61,7 +61,9 @@ impl<S: Storage, R: Runtime> StorageJob<S, R> {
                 | Self::Effect(
                     _,
                     _,
-                    Effect::StorePart { .. } | Effect::SnapshotInstall { .. } | Effect::Destroy
+                    Effect::StoreSnapshotPart { .. }
+                        | Effect::SnapshotInstall { .. }
+                        | Effect::Destroy
                 )
         )
     }
@@ -145,7 +147,7 @@ async fn execute_effect<S: Storage, R: Runtime>(
     effect: Effect,
 ) -> Result<Option<Input>> {
     match effect {
-        Effect::StorePart {
+        Effect::StoreSnapshotPart {
             id,
             number,
             bytes,
@@ -159,7 +161,7 @@ async fn execute_effect<S: Storage, R: Runtime>(
             store.install_snapshot(range, &head, state).await?;
             return Ok(Some(Input::SnapshotInstalled { id: head.id }));
         }
-        Effect::DiscardParts => store.discard_snapshot_parts(range).await?,
+        Effect::DiscardSnapshotParts => store.discard_snapshot_parts(range).await?,
         Effect::SaveLostWrites {
             entries,
             last_common,

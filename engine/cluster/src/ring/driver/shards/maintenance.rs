@@ -10,21 +10,24 @@ use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Shards<S, R> {
     /// Whether no append waits to become durable.
-    pub fn are_idle(&self) -> bool {
+    pub fn all_appends_durable(&self) -> bool {
         self.lock_each().all(|shard| shard.is_idle())
     }
 
     /// Updates the store's WAL retention for lagging replicas.
-    pub fn retain_log(&self) {
+    pub fn update_wal_retention(&self) {
         let has_peers = !self.cluster.is_single_node();
         let max_bytes = u64::from(has_peers) * self.env.options.wal_retention;
-        (self.env.store).retain_log(max_bytes, has_peers && self.any(Replica::needs_log));
+        (self.env.store).retain_log(
+            max_bytes,
+            has_peers && self.any(Replica::needs_wal_retention),
+        );
     }
 
     /// Notifies the replicas of the entries that are in SSTables, if the number of flushes has changed.
-    pub fn notify_flushed(self: &Arc<Self>, last_flushes: &mut Option<u64>) {
+    pub fn notify_flushed(self: &Arc<Self>, last_flush_count: &mut Option<u64>) {
         let (flushes, upto) = self.env.store.ranges().flushed_indexes();
-        if last_flushes.replace(flushes) == Some(flushes) {
+        if last_flush_count.replace(flushes) == Some(flushes) {
             return;
         }
         for index in 0..self.count() {

@@ -74,7 +74,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
     }
 
     /// Returns the shard that sent a request to another node, which is encoded in the request ID.
-    pub fn sender_of(&self, request: RequestId) -> usize {
+    pub fn shard_of_request(&self, request: RequestId) -> usize {
         (request % self.all.len() as u64) as usize
     }
 

@@ -6,7 +6,7 @@ use std::task::Waker;
 use super::durable::PendingAppends;
 use super::effect_queue::{EffectQueue, QueueItem};
 use super::job::{Completion, PinPurpose, StorageJob};
-use crate::ring::driver::requests::Requests;
+use crate::ring::driver::requests::PendingRequests;
 use crate::ring::driver::{Env, ReplicaInteraction};
 use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId, RequestId};
@@ -67,12 +67,12 @@ pub struct Shard<S: Storage, R: Runtime> {
     pub env: Arc<Env<S, R>>,
     pub mux: ReplicaMux,
     pub queues: SortedMap<RangeId, EffectQueue<S, R>>,
-    pub requests: Requests,
+    pub requests: PendingRequests,
     /// The pipelined reads of write requests whose log positions are not known yet.
     pub unbound_reads: Queue<UnboundReads<S, R>>,
     pub effects: Vec<MuxEffect>,
     /// The ranges whose effect queues may be able to advance.
-    dirty: Vec<RangeId>,
+    dirty_ranges: Vec<RangeId>,
     pending_appends: PendingAppends,
     /// Whether the shard has been stepped since the last flush.
     has_buffered_effects: bool,
@@ -87,10 +87,10 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             env: Arc::clone(env),
             mux,
             queues: SortedMap::new(),
-            requests: Requests::new(1),
+            requests: PendingRequests::new(1),
             unbound_reads: Queue::new(),
             effects: Vec::new(),
-            dirty: Vec::new(),
+            dirty_ranges: Vec::new(),
             pending_appends: PendingAppends::default(),
             has_buffered_effects: false,
             map_version: 0,
@@ -142,13 +142,13 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             self.route_effect(effect, out);
         }
         self.effects = effects;
-        sort_unstable(&mut self.dirty, Ord::cmp);
-        self.dirty.dedup();
-        let mut touched = std::mem::take(&mut self.dirty);
+        sort_unstable(&mut self.dirty_ranges, Ord::cmp);
+        self.dirty_ranges.dedup();
+        let mut touched = std::mem::take(&mut self.dirty_ranges);
         for range in touched.drain(..) {
             self.advance(range, out);
         }
-        self.dirty = touched;
+        self.dirty_ranges = touched;
         let batches = self.pending_appends.start_batches();
         out.jobs.extend(batches.map(StorageJob::Persist));
         out.leader_changed |= self.mux.take_leader_change();
@@ -183,7 +183,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                 let queue = self.queues.entry(range).or_insert_with(new);
                 out.recreates_replica |= !queue.is_idle();
                 queue.push(QueueItem::CreateReplica(me));
-                self.dirty.push(range);
+                self.dirty_ranges.push(range);
             }
             MuxEffect::Range(range, effect) => self.route_range_effect(range, effect, out),
         }
@@ -196,7 +196,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             && let Some(queue) = self.queues.get_mut(&range)
         {
             let bind = |(number, read)| (first.plus(number), read);
-            queue.piggybacked.extend(reads.into_iter().map(bind));
+            queue.piggybacked_reads.extend(reads.into_iter().map(bind));
         }
     }
 
@@ -228,7 +228,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             Effect::Send(_) | Effect::Reply { .. } | Effect::Appended { .. } => {}
             effect => {
                 queue.push(QueueItem::Effect(effect));
-                self.dirty.push(range);
+                self.dirty_ranges.push(range);
             }
         }
     }
@@ -276,7 +276,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     continue;
                 }
                 QueueItem::Effect(Effect::Apply(entries)) => {
-                    let reads = queue.take_piggybacked(entries.last().map_or(0, |last| last.index));
+                    let reads =
+                        queue.take_piggybacked_reads(entries.last().map_or(0, |last| last.index));
                     StorageJob::Apply(range, incarnation, entries, reads)
                 }
                 QueueItem::Effect(Effect::SnapshotOpen { id }) => {
@@ -359,7 +360,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     fn finish_item(&mut self, range: RangeId) {
         if let Some(queue) = self.queues.get_mut(&range) {
             queue.finish_item();
-            self.dirty.push(range);
+            self.dirty_ranges.push(range);
         }
     }
 

@@ -335,7 +335,7 @@ impl Cluster {
     }
 
     /// Starts a background client that sends its batches sequentially.
-    fn client(&self, index: usize, batches: Vec<Vec<Command>>) -> Replies {
+    fn spawn_client(&self, index: usize, batches: Vec<Vec<Command>>) -> Replies {
         let (node, replies) = (self.node(index).clone(), Replies::default());
         let shared = Arc::clone(&replies);
         self.machines[index].process.spawn(Work::Ring, async move {

@@ -44,7 +44,7 @@ fn start_writers(cluster: &Cluster, counts_by_key: &CountsByKey) {
     }
 }
 
-fn check(cluster: &Cluster, index: usize, counts_by_key: &CountsByKey) {
+fn assert_counters_match_replies(cluster: &Cluster, index: usize, counts_by_key: &CountsByKey) {
     for (key, counts) in counts_by_key.lock().iter().enumerate() {
         let Reply::Bulk(value) = cluster.query(index, &format!("GET key{key}")) else {
             panic!("key{key} does not exist");
@@ -78,7 +78,7 @@ fn every_write_takes_effect_once_while_other_nodes_join() {
         let counts = counts_by_key.lock().clone();
         let acknowledged: i64 = counts.iter().map(|counts| counts.acknowledged).sum();
         assert!(acknowledged > (WRITERS * ROUNDS) as i64, "{acknowledged}");
-        check(&cluster, 1, &counts_by_key);
+        assert_counters_match_replies(&cluster, 1, &counts_by_key);
         for writer in 0..WRITERS {
             assert_eq!(cluster.query(2, &format!("GET gone{writer}")), Reply::Null);
         }
@@ -101,7 +101,7 @@ fn acknowledged_writes_survive_a_kill() {
         }
         let quorum = Quorum::new(3, 2, 2).unwrap();
         cluster.reboot(0, CrashMode::ProcessKilled, StartMode::Bootstrap { quorum });
-        check(&cluster, 0, &counts_at_crash);
+        assert_counters_match_replies(&cluster, 0, &counts_at_crash);
         assert_eq!(cluster.query(0, "INCR again"), Reply::Int(1));
     }
 }

@@ -20,7 +20,7 @@ use super::{Cluster, Consistency, Env, Handles, Logs, Proposer, Shards};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::PeerMessage;
-use registry::{Registry, Scope};
+use registry::{Registry, WatchScope};
 use trilith_redis::command::{
     Command, DATABASES, KeyspaceListener, Reply, WatchRegistration, WatchResult, WatchedKey,
 };
@@ -214,11 +214,11 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             return Err(Outcome::NotLeader(None));
         }
         let read = Command::Watch(keys.clone()).in_database(database);
-        let fingerprints = (self.proposer).run_on(range, &read, Consistency::default());
+        let fingerprints = (self.proposer).run_on_range(range, &read, Consistency::default());
         let fingerprints = into_reply(fingerprints.await);
         match self.shards.term_as_leader(range) {
             Some(term) => {
-                let scope = Scope {
+                let scope = WatchScope {
                     database,
                     range,
                     term,

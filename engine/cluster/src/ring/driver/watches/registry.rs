@@ -13,27 +13,27 @@ use trilith_redis::command::{DATABASES, Event, KeyspaceListener};
 /// Counts the writes to watched keys, so that `EXEC` can detect changes since `WATCH`.
 #[derive(Debug, Default)]
 pub(super) struct Registry {
-    tables: Mutex<Tables>,
+    state: Mutex<RegistryState>,
     /// Whether any watch is registered. Readable without the lock.
     has_watches: AtomicBool,
 }
 
 #[derive(Debug, Default)]
-struct Tables {
+struct RegistryState {
     watches: BTreeMap<u128, RegisteredWatch>,
     keys: BTreeMap<Bytes, KeyCounters>,
 }
 
 #[derive(Debug)]
 struct RegisteredWatch {
-    scope: Scope,
+    scope: WatchScope,
     /// Each key, with its write count at registration.
     keys: Vec<(Bytes, u64)>,
 }
 
 /// The database, range, term and lease within which a watch is valid.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Scope {
+pub(super) struct WatchScope {
     pub(super) database: u8,
     pub(super) range: RangeId,
     /// The term in which this node led the range. After a gap in its leadership it may have missed writes.
@@ -50,31 +50,31 @@ struct KeyCounters {
 }
 
 impl Registry {
-    pub(super) fn add(&self, id: u128, keys: &[Bytes], scope: Scope) {
-        let mut tables = self.tables.lock();
-        tables.remove(id);
+    pub(super) fn add(&self, id: u128, keys: &[Bytes], scope: WatchScope) {
+        let mut state = self.state.lock();
+        state.remove(id);
         let with_count = |key: &Bytes| {
             // Copy the key: it may outlive its client, and must not keep that client's input buffer alive.
             let key = Bytes::copy_from_slice(key);
-            let counters = tables.keys.entry(key.clone()).or_default();
+            let counters = state.keys.entry(key.clone()).or_default();
             counters.watch_count += 1;
             (key, counters.writes[usize::from(scope.database)])
         };
         let keys = keys.iter().map(with_count).collect();
-        tables.watches.insert(id, RegisteredWatch { scope, keys });
+        state.watches.insert(id, RegisteredWatch { scope, keys });
         self.has_watches.store(true, SeqCst);
     }
 
     pub(super) fn remove(&self, ids: impl IntoIterator<Item = u128>) {
-        let mut tables = self.tables.lock();
-        ids.into_iter().for_each(|id| tables.remove(id));
-        self.has_watches.store(!tables.watches.is_empty(), SeqCst);
+        let mut state = self.state.lock();
+        ids.into_iter().for_each(|id| state.remove(id));
+        self.has_watches.store(!state.watches.is_empty(), SeqCst);
     }
 
     pub(super) fn renew(&self, ids: impl IntoIterator<Item = u128>, lease_end_ms: u64) {
-        let mut tables = self.tables.lock();
+        let mut state = self.state.lock();
         for id in ids {
-            if let Some(watch) = tables.watches.get_mut(&id) {
+            if let Some(watch) = state.watches.get_mut(&id) {
                 watch.scope.lease_end_ms = lease_end_ms;
             }
         }
@@ -83,8 +83,8 @@ impl Registry {
     /// Removes the watches whose leases have expired.
     pub(super) fn expire(&self, now_ms: u64) {
         let expired: Vec<u128> = {
-            let tables = self.tables.lock();
-            let watches = tables.watches.iter();
+            let state = self.state.lock();
+            let watches = state.watches.iter();
             let expired = watches.filter(|(_, watch)| watch.scope.lease_end_ms <= now_ms);
             expired.map(|(&id, _)| id).collect()
         };
@@ -92,10 +92,10 @@ impl Registry {
     }
 
     /// Returns the scope of a watch, if it is registered here and none of its keys has been written since.
-    pub(super) fn scope_if_unmodified(&self, id: u128) -> Option<Scope> {
-        let tables = self.tables.lock();
-        let RegisteredWatch { scope, keys } = tables.watches.get(&id)?;
-        let writes = |key| Some(tables.keys.get(key)?.writes[usize::from(scope.database)]);
+    pub(super) fn scope_if_unmodified(&self, id: u128) -> Option<WatchScope> {
+        let state = self.state.lock();
+        let RegisteredWatch { scope, keys } = state.watches.get(&id)?;
+        let writes = |key| Some(state.keys.get(key)?.writes[usize::from(scope.database)]);
         let is_unmodified = keys.iter().all(|(key, count)| writes(key) == Some(*count));
         is_unmodified.then_some(*scope)
     }
@@ -103,18 +103,18 @@ impl Registry {
     /// The database and name of each key of the watches in `ids`.
     pub(super) fn keys_of(&self, ids: RangeInclusive<u128>) -> Vec<(u8, Bytes)> {
         let mut watched = Vec::new();
-        for (_, RegisteredWatch { scope, keys }) in self.tables.lock().watches.range(ids) {
+        for (_, RegisteredWatch { scope, keys }) in self.state.lock().watches.range(ids) {
             watched.extend(keys.iter().map(|(key, _)| (scope.database, key.clone())));
         }
         watched
     }
 
     pub(super) fn key_count(&self) -> usize {
-        self.tables.lock().keys.len()
+        self.state.lock().keys.len()
     }
 }
 
-impl Tables {
+impl RegistryState {
     fn remove(&mut self, id: u128) {
         let watch = self.watches.remove(&id);
         for (key, _) in watch.into_iter().flat_map(|watch| watch.keys) {
@@ -138,7 +138,7 @@ impl KeyspaceListener for Registry {
         if event.name == "expired" {
             return;
         }
-        if let Some(counters) = self.tables.lock().keys.get_mut(event.key) {
+        if let Some(counters) = self.state.lock().keys.get_mut(event.key) {
             counters.writes[usize::from(event.database)] += 1;
         }
     }

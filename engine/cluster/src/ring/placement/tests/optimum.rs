@@ -4,7 +4,7 @@
 use super::*;
 
 /// The minimum number of replicas that must be added to `old` to reach the loads and the zone spread of `new`.
-pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usize {
+pub(super) fn min_replica_moves(old: &Table, new: &Table, members: &[Member]) -> usize {
     let ranges = usize::from(new.range_count());
     let loads = replica_counts(new);
     let has_load = |member: &&Member| loads.contains_key(&member.id);
@@ -43,7 +43,7 @@ pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usiz
 }
 
 /// The minimum number of leader changes from `old`, given the replicas and the per-member leader counts of `new`.
-pub(super) fn fewest_leader_changes(old: &Table, new: &Table) -> usize {
+pub(super) fn min_leader_changes(old: &Table, new: &Table) -> usize {
     let ranges = usize::from(new.range_count());
     let led = leader_counts(new);
     let members: Vec<NodeId> = replica_counts(new).into_keys().collect();

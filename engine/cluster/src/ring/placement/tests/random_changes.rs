@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::optimum::{fewest_leader_changes, fewest_moves};
+use super::optimum::{min_leader_changes, min_replica_moves};
 use super::*;
 
 #[derive(Clone, Debug)]
@@ -87,12 +87,12 @@ impl Cluster {
                 self.replica_count.min(self.active().len())
             );
             self.assert_shares(&new);
-            self.assert_spread(&new);
+            self.assert_zone_spread(&new);
             let added = moves(&self.table, &new).added.len();
-            let fewest = fewest_moves(&self.table, &new, &self.members);
+            let fewest = min_replica_moves(&self.table, &new, &self.members);
             assert_eq!(added, fewest, "replica moves are minimal");
             let changed = moves(&self.table, &new).masters.len();
-            let fewest = fewest_leader_changes(&self.table, &new);
+            let fewest = min_leader_changes(&self.table, &new);
             assert_eq!(changed, fewest, "leader changes are minimal");
         }
         self.table = new;
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     /// Asserts that each zone's replicas are spread evenly over the ranges, so that ranges span as many zones as possible.
-    fn assert_spread(&self, table: &Table) {
+    fn assert_zone_spread(&self, table: &Table) {
         let ranges = usize::from(table.range_count());
         let zones = zones_by_node(&self.members);
         let mut max_spread = 0;

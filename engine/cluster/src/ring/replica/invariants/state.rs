@@ -20,7 +20,7 @@ pub(super) fn check(replica: &Replica, last_checked: LogId) -> Check {
     let (state, me) = (replica.state, replica.me.node);
     match &replica.role {
         Role::Follower => require(
-            replica.following.leader() != Some(me),
+            replica.follower_state.leader() != Some(me),
             "a follower does not follow itself",
         ),
         Role::Candidate(tally) => {
@@ -33,7 +33,7 @@ pub(super) fn check(replica: &Replica, last_checked: LogId) -> Check {
                 "a candidate has voted for itself",
             )?;
             require(
-                replica.following.leader().is_none(),
+                replica.follower_state.leader().is_none(),
                 "a candidate follows no leader",
             )
         }
@@ -63,11 +63,12 @@ fn check_indexes(replica: &Replica) -> Check {
         "the log continues from the applied entry",
     )?;
     require(
-        replica.following.matched <= last,
+        replica.follower_state.matched <= last,
         "only entries of the log are verified",
     )?;
     require(
-        replica.appends.is_consistent(last) && replica.state_append < replica.appends.next(),
+        replica.appends.is_consistent(last)
+            && replica.hard_state_append_seq < replica.appends.next(),
         "outstanding appends are in order and within the log",
     )
 }
@@ -110,24 +111,24 @@ fn check_log(replica: &Replica, last_checked: LogId) -> Check {
 }
 
 fn check_flags(replica: &Replica) -> Check {
-    let (state, following) = (replica.state, &replica.following);
+    let (state, follower_state) = (replica.state, &replica.follower_state);
     require(
-        state.may_have_lost_entries == following.nonce.is_some(),
+        state.may_have_lost_entries == follower_state.nonce.is_some(),
         "a replica has a nonce exactly while it is lossy",
     )?;
     require(
-        state.may_have_lost_entries || following.clear_loss_flag_at.is_none(),
+        state.may_have_lost_entries || follower_state.clear_lossy_at_index.is_none(),
         "only a lossy replica waits to clear its data-loss flag",
     )?;
     require(
-        !state.has_diverged || following.matched == 0,
+        !state.has_diverged || follower_state.matched == 0,
         "a void replica has verified no entry",
     )
 }
 
 /// A request that waits in the wrong state would never get a reply.
 fn check_requests(replica: &Replica) -> Check {
-    let (awaits_apply, awaits_leader) = replica.reads.are_pending();
+    let (awaits_apply, awaits_leader) = replica.reads.awaits_apply_and_read_index();
     let has_requests = awaits_apply || awaits_leader || !replica.undecided.is_empty();
     require(
         !replica.is_terminated || (!has_requests && !replica.is_leader()),
@@ -157,7 +158,7 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
         "a leader is neither lossy nor void",
     )?;
     require(
-        replica.following.leader().is_none() && replica.following.incoming.is_none(),
+        replica.follower_state.leader().is_none() && replica.follower_state.incoming.is_none(),
         "a leader follows no other",
     )?;
     require(
@@ -261,7 +262,7 @@ fn check_progress(
         "a follower is told only of commits that have happened",
     )?;
     require(
-        follower.round <= leadership.read_rounds.newest(),
+        follower.round <= leadership.read_rounds.latest_round(),
         "a follower has confirmed only rounds that have begun",
     )
 }

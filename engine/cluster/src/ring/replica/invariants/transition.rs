@@ -10,7 +10,7 @@ use crate::ring::ids::{Index, LogId};
 #[derive(Debug)]
 pub(super) struct StateSummary {
     state: HardState,
-    state_append: u64,
+    hard_state_append_seq: u64,
     pub(super) last: LogId,
     stored: Index,
     commit: LogId,
@@ -31,7 +31,7 @@ impl StateSummary {
         let id_at = |index| log.id_at(index).unwrap_or(LogId { term: 0, index });
         Self {
             state: replica.state,
-            state_append: replica.state_append,
+            hard_state_append_seq: replica.hard_state_append_seq,
             last: log.last(),
             stored: replica.appends.stored(),
             commit: id_at(replica.commit),
@@ -42,7 +42,7 @@ impl StateSummary {
             is_candidate: replica.is_candidate(),
             are_writes_paused: replica.are_writes_paused(),
             has_requested_handover: replica.campaigning_successor().is_some(),
-            is_installing: replica.following.is_installing(),
+            is_installing: replica.follower_state.is_installing(),
             is_terminated: replica.is_terminated,
         }
     }
@@ -59,12 +59,12 @@ pub(super) fn check(before: &StateSummary, replica: &Replica) -> Check {
         replica.is_terminated || !before.is_terminated,
         "a replica that has ended stays so",
     )?;
-    if before.is_installing && !replica.following.is_installing() {
+    if before.is_installing && !replica.follower_state.is_installing() {
         // A snapshot has replaced the log and the state, possibly by older ones (rule 13).
         return Ok(());
     }
     require(
-        new == old || replica.is_terminated || is_state_recorded(before, replica),
+        new == old || replica.is_terminated || is_hard_state_recorded(before, replica),
         "a change of the term, the vote or a flag is logged",
     )?;
     require(
@@ -75,7 +75,7 @@ pub(super) fn check(before: &StateSummary, replica: &Replica) -> Check {
     check_leader(before, replica)
 }
 
-fn is_state_recorded(before: &StateSummary, replica: &Replica) -> bool {
+fn is_hard_state_recorded(before: &StateSummary, replica: &Replica) -> bool {
     let mut records = replica.records.iter().rev();
     let buffered = records.find_map(|record| match record {
         Record::HardState(state) => Some(*state),
@@ -83,7 +83,7 @@ fn is_state_recorded(before: &StateSummary, replica: &Replica) -> bool {
     });
     match buffered {
         Some(state) => state == replica.state,
-        None => replica.state_append > before.state_append,
+        None => replica.hard_state_append_seq > before.hard_state_append_seq,
     }
 }
 
@@ -101,7 +101,7 @@ fn check_log(before: &StateSummary, replica: &Replica) -> Check {
     )?;
     let is_extended = is_retained(replica, before.last);
     require(
-        is_extended || replica.following.leader().is_some(),
+        is_extended || replica.follower_state.leader().is_some(),
         "only a leader's entries truncate a log",
     )?;
     require(
@@ -153,7 +153,7 @@ fn check_leader(before: &StateSummary, replica: &Replica) -> Check {
             || (replica.is_read_only && replica.is_sole_voter()),
         "a leader commits only up to an entry of its own term",
     )?;
-    let stored = |member| replica.stored_by(leadership, member, replica.appends.stored());
+    let stored = |member| replica.durable_index_of(leadership, member, replica.appends.stored());
     require(
         log.config_index() != before.config_index
             || replica.commit <= log.configuration().committed_index(stored),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::machine::{State, WriteId, fingerprint, write_of};
+use super::machine::{State, WriteId, fingerprint, write_id_of};
 use crate::ring::effect::HardState;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, Term};
@@ -86,7 +86,7 @@ struct CommittedEntry {
 pub(in crate::ring::replica) struct Checker {
     pub(super) step: u64,
     /// Whether acknowledged writes must survive a change of leader.
-    pub(super) writes_survive: bool,
+    pub(super) writes_survive_failover: bool,
     /// Whether reads are strong by default.
     pub(super) reads_are_strong: bool,
     violations: Vec<String>,
@@ -114,7 +114,7 @@ pub(in crate::ring::replica) struct Checker {
 impl Checker {
     pub(super) fn new(quorum: Quorum) -> Self {
         Self {
-            writes_survive: quorum.writes_survive(),
+            writes_survive_failover: quorum.writes_survive_failover(),
             reads_are_strong: quorum.reads_are_strong(),
             ..Self::default()
         }
@@ -139,7 +139,7 @@ impl Checker {
 
     /// The lowest index that a strong read starting now must observe.
     pub(super) fn min_read_index(&self) -> Index {
-        match self.writes_survive {
+        match self.writes_survive_failover {
             true => self.min_read_index,
             false => 0,
         }
@@ -167,7 +167,7 @@ impl Checker {
 
     pub(super) fn on_lost(&mut self, entries: &[std::sync::Arc<Entry>]) {
         self.lost
-            .extend(entries.iter().filter_map(|entry| write_of(entry)));
+            .extend(entries.iter().filter_map(|entry| write_id_of(entry)));
     }
 
     pub(super) fn on_append(&mut self, node: NodeId, shadow: &mut ShadowLog, entry: &Entry) {
@@ -199,7 +199,7 @@ impl Checker {
         if let Some(configuration) = entry.configuration() {
             self.configurations.insert(id, configuration);
         }
-        if let Some(write) = write_of(entry) {
+        if let Some(write) = write_id_of(entry) {
             let at = *self.writes.entry(write).or_insert(id);
             self.expect(at == id, "exactly once", || {
                 format!("write {write} is at {at} and at {id}")
@@ -266,7 +266,7 @@ impl Checker {
     }
 
     fn check_leader_completeness(&mut self, node: NodeId, shadow: &ShadowLog, term: Term) {
-        if !self.writes_survive {
+        if !self.writes_survive_failover {
             return;
         }
         let is_earlier = |entry: &&CommittedEntry| entry.commit_term < term;
@@ -280,7 +280,7 @@ impl Checker {
     }
 
     fn on_commit(&mut self, node: NodeId, id: LogId, commit_term: Term) {
-        if !self.writes_survive || id.term < self.min_checked_term {
+        if !self.writes_survive_failover || id.term < self.min_checked_term {
             return;
         }
         let position = id.index as usize - 1;
@@ -329,7 +329,7 @@ impl Checker {
             format!("{node} has a different state at {id}")
         });
         self.on_commit(node, id, commit_term);
-        if let Some(write) = write_of(entry) {
+        if let Some(write) = write_id_of(entry) {
             let was_accepted = !self.rejected.contains(&write);
             self.expect(was_accepted, "not written", || {
                 format!("write {write} was rejected and is applied as {id}")
@@ -357,7 +357,7 @@ impl Checker {
         self.expect(is_valid, "acknowledged", || {
             format!("write {write} at {at} got the reply {reply:?}")
         });
-        if self.writes_survive && at.term >= self.min_checked_term {
+        if self.writes_survive_failover && at.term >= self.min_checked_term {
             let committed = self.committed_at(at.index);
             self.expect(committed == Some(at), "acknowledged", || {
                 format!("write {write} at {at} is acknowledged; committed is {committed:?}")
@@ -400,7 +400,7 @@ impl Checker {
         self.expect(at.index >= index, "read", || {
             format!("{node} reads at {index} and has applied {at}")
         });
-        if !is_strong || !self.writes_survive {
+        if !is_strong || !self.writes_survive_failover {
             return;
         }
         let min_read_index = min_read_index.min(self.min_read_index);

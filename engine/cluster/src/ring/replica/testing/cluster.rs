@@ -60,7 +60,7 @@ pub(in crate::ring::replica) struct Cluster {
     /// Whether replicas use the messages of semantics version 4 (release 0.2.0).
     pub(super) supports_semantics_v4: bool,
     /// Violations that the replicas' own invariant checks have reported since the last step.
-    broken_invariants: Violations,
+    invariant_violations: Violations,
     effects: Vec<Effect>,
     seed: u64,
 }
@@ -95,10 +95,10 @@ impl Cluster {
         let quorum = Quorum::new(nwr.0, nwr.1, nwr.2).unwrap();
         let voters: Vec<_> = (1..=u64::from(nwr.0)).map(NodeId).collect();
         let initial = Configuration::initial(&voters, quorum);
-        let broken_invariants = Violations::default();
+        let invariant_violations = Violations::default();
         // Not every test inspects the violations, so without a mutation they cause a panic.
         if options.mutation.is_some() {
-            options.checks = InvariantChecks::Report(broken_invariants.clone());
+            options.checks = InvariantChecks::Report(invariant_violations.clone());
         }
         let mut cluster = Self {
             options,
@@ -114,7 +114,7 @@ impl Cluster {
             is_tracing: false,
             retains_log: false,
             supports_semantics_v4: false,
-            broken_invariants,
+            invariant_violations,
             effects: Vec::new(),
             seed,
         };
@@ -205,7 +205,7 @@ impl Cluster {
         self.check_node(id);
         // Invariant violations repeat at every step, and would crowd out the others.
         let is_invariant = |violation: &String| violation.starts_with("invariant");
-        if let Some(first) = self.broken_invariants.take().first()
+        if let Some(first) = self.invariant_violations.take().first()
             && !self.violations().iter().any(is_invariant)
         {
             self.checker.add_violation("invariant", first);
@@ -255,11 +255,11 @@ impl Cluster {
             Effect::Digest { at, .. } => disk.digest(at),
             Effect::ReadLog(request) => disk.read_log(request, self.retains_log),
             Effect::Appended { .. } => {}
-            Effect::DiscardParts => disk.discard_parts(),
+            Effect::DiscardSnapshotParts => disk.discard_parts(),
             Effect::SnapshotOpen { id } => disk.snapshot_open(id),
             Effect::SnapshotRead { id, number } => disk.snapshot_read(id, number),
             Effect::SnapshotClose { id } => disk.snapshot_close(id),
-            Effect::StorePart {
+            Effect::StoreSnapshotPart {
                 id,
                 number,
                 bytes,

@@ -297,7 +297,7 @@ impl Cluster {
     }
 
     /// The nodes that scrubs have so far reported as divergent.
-    pub fn mismatches(&self) -> Vec<u64> {
+    pub fn scrub_mismatches(&self) -> Vec<u64> {
         let found = self.events.iter().filter_map(|(_, event)| match event {
             Event::Mismatch { node, .. } => Some(node.0),
             _ => None,

@@ -244,7 +244,7 @@ impl Disk {
             term_before: previous.term,
             entries,
         };
-        let found = (is_available && (retains_log || request.is_required)).then_some(found);
+        let found = (is_available && (retains_log || request.ignores_scan_limit)).then_some(found);
         self.responses.push_back(Input::LogRead { request, found });
     }
 

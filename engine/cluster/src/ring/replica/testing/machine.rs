@@ -45,7 +45,7 @@ impl Command {
 }
 
 /// Returns the id of the write in an entry, if any.
-pub(super) fn write_of(entry: &Entry) -> Option<WriteId> {
+pub(super) fn write_id_of(entry: &Entry) -> Option<WriteId> {
     match &entry.content {
         Content::Command(payload) => Some(Command::decode(payload).1),
         _ => None,

@@ -15,12 +15,12 @@ pub(in crate::ring::replica) struct Network {
 
 impl Network {
     pub(super) fn send(&mut self, message: Message) {
-        if self.is_open(&message) {
+        if self.is_link_up(&message) {
             self.in_flight.push(message);
         }
     }
 
-    fn is_open(&self, message: &Message) -> bool {
+    fn is_link_up(&self, message: &Message) -> bool {
         let link = (message.from.node, message.to.node);
         !self.cut_links.contains(&link)
     }
@@ -37,13 +37,13 @@ impl Network {
         } else {
             self.in_flight.remove(position)
         };
-        self.is_open(&message).then_some(message)
+        self.is_link_up(&message).then_some(message)
     }
 
     /// Removes all messages, and returns those whose link is not cut.
     pub(super) fn take_all(&mut self) -> Vec<Message> {
         let mut messages = std::mem::take(&mut self.in_flight);
-        messages.retain(|message| self.is_open(message));
+        messages.retain(|message| self.is_link_up(message));
         messages
     }
 

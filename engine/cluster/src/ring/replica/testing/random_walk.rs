@@ -79,13 +79,18 @@ impl RandomWalk {
     /// Runs the walk and heals all faults, or stops at the first violation. Returns the final cluster.
     pub fn run(&self) -> Cluster {
         let (n, w, r) = self.nwr;
-        let writes_survive = Quorum::new(n, w, r).is_ok_and(Quorum::writes_survive);
+        let writes_survive_failover =
+            Quorum::new(n, w, r).is_ok_and(Quorum::writes_survive_failover);
         let options = Options {
             // Entries must still be in memory to be listed in the lost-writes file.
-            retained_bytes: if writes_survive { 600 } else { 1 << 20 },
-            unapplied_bytes: 900,
+            retained_bytes: if writes_survive_failover {
+                600
+            } else {
+                1 << 20
+            },
+            max_unapplied_bytes: 900,
             announces_commits: self.seed % 4 == 3,
-            message_bytes: 300,
+            max_message_bytes: 300,
             max_inflight: 3,
             trace: true,
             mutation: self.mutation,
@@ -96,7 +101,7 @@ impl RandomWalk {
         let mut walker = Walker {
             cluster: Cluster::with_options(self.nwr, self.node_count, options, self.policy, seed),
             walk: *self,
-            writes_survive,
+            writes_survive_failover,
             rng,
         };
         walker.cluster.is_tracing = self.traced;
@@ -116,7 +121,7 @@ impl RandomWalk {
 
 struct Walker {
     cluster: Cluster,
-    writes_survive: bool,
+    writes_survive_failover: bool,
     walk: RandomWalk,
     rng: Random,
 }
@@ -153,7 +158,7 @@ impl Walker {
         } else if chosen(faults.duplication) {
             self.duplicate_message();
         } else if chosen(faults.flush) {
-            let keep = if self.writes_survive {
+            let keep = if self.writes_survive_failover {
                 self.rng.below(6)
             } else {
                 u64::MAX
@@ -523,7 +528,7 @@ impl Cluster {
         let missing = Vec::from_iter(acknowledged.filter(|(at, _)| !log.contains(at)));
         for (at, write) in missing {
             let detail = format!("write {write}, acknowledged at {at}");
-            if self.checker.writes_survive {
+            if self.checker.writes_survive_failover {
                 self.checker.add_violation("missing", detail);
             } else if !self.checker.is_loss_accounted_for(at, write) {
                 self.checker.add_violation("unreported loss", detail);

@@ -46,7 +46,7 @@ fn a_write_may_require_more_than_w_replicas() {
 }
 
 #[test]
-fn a_write_is_rejected_unappended_if_fewer_than_w_replicas_are_reachable() {
+fn a_write_is_rejected_before_append_if_fewer_than_w_replicas_are_reachable() {
     let mut cluster = cluster((3, 3, 1), 3, None);
     cluster.crash(3);
     cluster.run(1_500);
@@ -155,7 +155,7 @@ fn a_weak_read_reports_its_staleness() {
 }
 
 #[test]
-fn losing_leadership_makes_pending_writes_unknown() {
+fn pending_writes_have_an_unknown_outcome_after_leadership_is_lost() {
     assert_detected(Mutation::RejectPendingWrites, "not written", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
@@ -192,7 +192,7 @@ fn a_leader_with_a_stalled_disk_steps_down() {
 }
 
 #[test]
-fn candidates_retry_in_turn_after_a_split_vote() {
+fn candidates_stagger_their_retries_after_a_split_vote() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.crash(1);
     // Both election timeouts expire before either node receives a message from the other.

@@ -13,7 +13,7 @@ fn a_handover_needs_no_election_timeout() {
 }
 
 #[test]
-fn a_leader_appends_nothing_once_its_successor_is_to_campaign() {
+fn a_leader_appends_nothing_after_telling_its_successor_to_campaign() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.handover(1, Some(3));
     cluster.scrub(1);

@@ -54,8 +54,8 @@ fn a_corrupted_follower_is_detected() {
     check("applied <= applying", |it| it.applying -= 1);
     check("durable <= last", |it| it.appends.reset(99));
     check("from the applied entry", |it| it.applied.term += 1);
-    check("are verified", |it| it.following.matched = 99);
-    check("outstanding appends", |it| it.state_append = 99);
+    check("are verified", |it| it.follower_state.matched = 99);
+    check("outstanding appends", |it| it.hard_state_append_seq = 99);
     check("terms never decrease", |it| push_in_term(it, 0));
     check("future term", |it| push_in_term(it, 99));
     check("has a nonce", |it| it.state.may_have_lost_entries = true);

@@ -161,7 +161,7 @@ fn w_and_r_change_through_a_configuration_change() {
 fn messages_for_a_former_incarnation_are_ignored() {
     let mut cluster = with_learners(None);
     cluster.change(1, learners(&[], &[4]));
-    let captured = capture(&mut cluster, 200, 20, |message| message.to.node.0 == 4);
+    let captured = capture_messages(&mut cluster, 200, 20, |message| message.to.node.0 == 4);
     let is_removal = |message: &Message| matches!(message.body, Body::Removed { .. });
     assert!(captured.iter().any(is_removal));
     cluster.change(1, learners(&[4], &[]));

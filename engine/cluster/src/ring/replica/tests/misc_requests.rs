@@ -70,14 +70,14 @@ fn a_follower_read_times_out_if_its_read_index_messages_are_lost() {
 fn a_duplicate_read_index_response_is_ignored() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     let read = cluster.read(2, STRONG);
-    let captured = capture(&mut cluster, 20, 5, is_read_index_response);
+    let captured = capture_messages(&mut cluster, 20, 5, is_read_index_response);
     assert!(cluster.is_done(read) && !captured.is_empty());
     cluster.replay(captured);
     assert_no_violations(&cluster);
 }
 
 #[test]
-fn semantics_are_raised_and_never_lowered() {
+fn the_semantics_version_never_decreases() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     let raised = cluster.change(1, ConfigChange::Semantics(4));
     cluster.run(300);

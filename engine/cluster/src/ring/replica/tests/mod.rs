@@ -80,7 +80,7 @@ fn has_entries(message: &Message) -> bool {
 }
 
 /// Runs `ticks` ticks with `rounds` delivery rounds each, and returns copies of the matching messages.
-fn capture(
+fn capture_messages(
     cluster: &mut Cluster,
     ticks: u32,
     rounds: u32,

@@ -114,7 +114,7 @@ fn committing_older_terms_by_counting_is_detected() {
             mutation,
             trace: true,
             // One entry per message, so that the older entry arrives without that of the new term.
-            message_bytes: 1,
+            max_message_bytes: 1,
             ..Options::default()
         };
         let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
@@ -155,7 +155,7 @@ fn has_entry_after(message: &Message, index: Index) -> bool {
 }
 
 #[test]
-fn counting_entries_that_are_not_durable_is_detected() {
+fn committing_or_applying_unsynced_entries_is_detected() {
     for (mutant, name) in [
         (Mutation::CountUnsynced, "stored first"),
         (Mutation::ApplyUncommitted, "invariant"),

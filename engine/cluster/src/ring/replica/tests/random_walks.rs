@@ -75,7 +75,7 @@ fn env_or(name: &str, default: u64) -> u64 {
 /// Runs many seeds, and lists the violations by kind. Configured by `WALK_FROM`, `WALK_TO`, `WALK_STEPS` and `WALK_ROW`.
 #[test]
 #[ignore = "an open-ended search for failing seeds"]
-fn search() {
+fn search_for_failing_seeds() {
     let mut kinds = std::collections::BTreeMap::<_, Vec<_>>::new();
     let selected = env_or("WALK_ROW", 99) as usize;
     for seed in env_or("WALK_FROM", 0)..env_or("WALK_TO", 100) {

@@ -29,7 +29,7 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
 
 /// Voters normally discover their removal by campaigning, which a voter whose state has diverged cannot do.
 #[test]
-fn a_voter_that_has_lost_its_state_probes() {
+fn a_diverged_voter_probes_for_its_removal() {
     let cluster = cluster((3, 1, 1), 3, None);
     let voter = cluster.replica(2);
     let (me, configuration) = (voter.me(), voter.configuration().clone());

@@ -25,7 +25,7 @@ fn scrub(cluster: &mut Cluster) {
 fn identical_replicas_are_not_replaced() {
     let mut cluster = traced_cluster((3, 2, 2));
     scrub(&mut cluster);
-    assert_eq!(cluster.mismatches(), Vec::<u64>::new());
+    assert_eq!(cluster.scrub_mismatches(), Vec::<u64>::new());
     assert_eq!(cluster.snapshots_started(), 0);
     assert_eq!(cluster.leader(), Some(1));
     assert!(cluster.has_converged());
@@ -39,7 +39,7 @@ fn a_corrupt_replica_is_detected_and_replaced() {
         cluster.corrupt_state(2);
         assert!(!cluster.has_converged());
         scrub(&mut cluster);
-        assert_eq!(cluster.mismatches(), [2]);
+        assert_eq!(cluster.scrub_mismatches(), [2]);
         assert!(cluster.has_converged(), "{nwr:?} {}", cluster.describe());
         cluster.check_acknowledged();
     }
@@ -51,7 +51,7 @@ fn a_corrupt_leader_is_detected_and_replaced() {
         let mut cluster = traced_cluster(nwr);
         cluster.corrupt_state(1);
         scrub(&mut cluster);
-        assert_eq!(cluster.mismatches(), [1]);
+        assert_eq!(cluster.scrub_mismatches(), [1]);
         let has_converged = cluster.run_until(5_000, Cluster::has_converged);
         assert!(has_converged, "{nwr:?} {}", cluster.describe());
         cluster.check_acknowledged();
@@ -76,7 +76,7 @@ fn a_scrub_without_a_majority_is_reported_and_replaces_nothing() {
     cluster.corrupt_state(2);
     cluster.corrupt_state(3);
     scrub(&mut cluster);
-    assert_eq!(cluster.mismatches(), Vec::<u64>::new());
+    assert_eq!(cluster.scrub_mismatches(), Vec::<u64>::new());
     assert_eq!(cluster.inconclusive_scrubs(), 1);
 }
 
@@ -86,12 +86,12 @@ fn a_follower_that_lags_is_skipped() {
     cluster.corrupt_state(3);
     cluster.stall_disk(3);
     scrub(&mut cluster);
-    assert_eq!(cluster.mismatches(), Vec::<u64>::new());
+    assert_eq!(cluster.scrub_mismatches(), Vec::<u64>::new());
     assert!(!cluster.replica(3).state().has_diverged);
     cluster.resume_disk(3);
     cluster.run(500);
     scrub(&mut cluster);
-    assert_eq!(cluster.mismatches(), [3]);
+    assert_eq!(cluster.scrub_mismatches(), [3]);
     assert!(cluster.has_converged(), "{}", cluster.describe());
 }
 
@@ -104,7 +104,7 @@ fn a_late_scrub_request_causes_no_mismatch() {
     cluster.run(200);
     cluster.replay(requests);
     cluster.run(3_000);
-    assert_eq!(cluster.mismatches(), Vec::<u64>::new());
+    assert_eq!(cluster.scrub_mismatches(), Vec::<u64>::new());
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn a_duplicate_replace_message_is_ignored() {
     let mut cluster = traced_cluster((3, 2, 2));
     cluster.corrupt_state(2);
     cluster.scrub(1);
-    let captured = capture(&mut cluster, 400, 10, is_replace);
+    let captured = capture_messages(&mut cluster, 400, 10, is_replace);
     assert!(!captured.is_empty() && cluster.has_converged());
     cluster.replay(captured);
     assert!(!cluster.replica(2).state().has_diverged);

@@ -71,7 +71,7 @@ fn a_lossy_replica_does_not_vote() {
 }
 
 #[test]
-fn a_lossy_replica_counts_again_once_it_has_caught_up() {
+fn a_lossy_replica_counts_towards_quorums_once_it_has_caught_up() {
     let mut cluster = with_lost_unsynced_write(None);
     cluster.run(2_000);
     assert!(cluster.replica(2).state().may_have_lost_entries);
@@ -175,7 +175,7 @@ fn after_snapshot_catch_up(mutation: Option<Mutation>) -> Cluster {
 }
 
 #[test]
-fn a_snapshot_replaces_the_state_and_merges_nothing() {
+fn a_snapshot_replaces_the_state_instead_of_merging_with_it() {
     assert_detected(Mutation::MergeSnapshot, "equal state", |mutation| {
         let cluster = after_snapshot_catch_up(mutation);
         if mutation.is_none() {
@@ -233,7 +233,7 @@ fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
     assert!(cluster.run_until(500, |cluster| cluster.replica(3).leader().is_some()));
 
     let read = cluster.read(3, STRONG);
-    let is_installing = |cluster: &Cluster| cluster.replica(3).following.is_installing();
+    let is_installing = |cluster: &Cluster| cluster.replica(3).follower_state.is_installing();
     for _ in 0..100 {
         cluster.tick_all(10);
         cluster.deliver(|message| !is_read_index_response(message));

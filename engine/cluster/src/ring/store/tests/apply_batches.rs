@@ -87,7 +87,7 @@ async fn records(pin: &trilith_store::db::Pin<FaultyStorage, TestRuntime>) -> St
 }
 
 #[test]
-fn replicas_that_batch_differently_end_with_the_same_bytes() {
+fn stored_records_do_not_depend_on_apply_batch_size() {
     for seed in 1..=4 {
         let (log, mut rng) = (random_log(seed), Random::new(seed));
         // The reference replica applies one entry at a time, and a pin prevents in-place overwrites.
@@ -132,7 +132,7 @@ fn overwrite(process: &Process, times: u64) {
     }
 }
 
-fn with_one_long_segment() -> Process {
+fn with_large_wal_segment() -> Process {
     let options = Options {
         segment_bytes: 64 << 20,
         ..options(Sync::No)
@@ -142,7 +142,7 @@ fn with_one_long_segment() -> Process {
 
 #[test]
 fn overwrites_do_not_fill_the_memtable() {
-    let process = with_one_long_segment();
+    let process = with_large_wal_segment();
     // Without in-place overwrites, these writes would fill the memtable twice.
     overwrite(&process, 6_000);
     process.runtime.advance(Duration::from_secs(1));
@@ -151,7 +151,7 @@ fn overwrites_do_not_fill_the_memtable() {
 
 #[test]
 fn a_memtable_is_flushed_before_overwrites_make_replay_long() {
-    let process = with_one_long_segment();
+    let process = with_large_wal_segment();
     overwrite(&process, 25_000);
     process.runtime.advance(Duration::from_secs(1));
     let replayed = process.kill().range(RANGE).entries.len();

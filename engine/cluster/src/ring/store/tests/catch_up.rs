@@ -1,6 +1,6 @@
 //! Catch-up of lagging replicas: the retained WAL, resumable snapshots, and digests of spans.
 
-use super::replace::{snapshot_head, snapshot_parts, source, store_part};
+use super::replace::{snapshot_header, snapshot_parts, snapshot_source, store_part};
 use super::*;
 use crate::ring::effect::LogRequest;
 use crate::ring::message::ScrubSpan;
@@ -15,7 +15,7 @@ fn read_log(process: &Process, from: u64, upto: u64) -> Vec<Arc<Entry>> {
             from: from + entries.len() as u64,
             upto,
             max_bytes: 3_000,
-            is_required: true,
+            ignores_scan_limit: true,
         };
         let Some(found) = process.block_on(process.store.read_log(8, request)) else {
             break;
@@ -94,7 +94,7 @@ fn entries_from_before_a_restart_are_read_back() {
 
 #[test]
 fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
-    let (at, parts) = snapshot_parts(&source(), 8, 1000);
+    let (at, parts) = snapshot_parts(&snapshot_source(), 8, 1000);
     let process = Process::with_ranges(&[8]);
     let store = |id, number: usize| store_part(&process, 8, (id, number), &parts[number], false);
     for (id, number, next) in [
@@ -109,7 +109,7 @@ fn parts_belong_to_one_snapshot_and_are_stored_in_order() {
     ] {
         assert_eq!(store(id, number).unwrap(), Some(next), "{id} {number}");
     }
-    let install = process.install(8, &snapshot_head(2, at), state(1, None));
+    let install = process.install(8, &snapshot_header(2, at), state(1, None));
     assert_eq!(install.unwrap_err().kind(), ErrorKind::Invalid);
     for part in [&parts[0], &Bytes::from_static(b"no part")] {
         let error = store_part(&process, 8, (2, 1), part, false).unwrap_err();
@@ -129,8 +129,8 @@ fn small_tables() -> Options {
 
 #[test]
 fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() {
-    let source = source();
-    let (at, all_parts) = snapshot_parts(&source, 8, 700);
+    let snapshot_source = snapshot_source();
+    let (at, all_parts) = snapshot_parts(&snapshot_source, 8, 700);
     for crash_at in [1, 5, 12, all_parts.len() - 1] {
         let target = Process::with_ranges(&[8, 9]);
         target.commit(8, &[command(1, 1, &set(8, 500, b"old"))]);
@@ -156,7 +156,7 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
         assert_eq!(target.get(8, 1), None);
         assert_eq!(target.get(8, 500).unwrap(), b"old");
         let before = target.block_on(target.store.open_snapshot(8)).unwrap();
-        let head = snapshot_head(7, at);
+        let head = snapshot_header(7, at);
         target.install(8, &head, state(6, None)).unwrap();
         let pinned = target.block_on(target.store.read_snapshot_part(&before, 0, 1 << 20));
         assert!(pinned.unwrap().0.ends_with(b"old"));
@@ -166,7 +166,7 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
             assert_eq!(target.get(8, 500), None);
             assert_eq!(target.get(8, 2).unwrap(), [2; 9000]);
             let counts = |process: &Process| process.store.ranges().counts(8);
-            assert_eq!(counts(target), counts(&source));
+            assert_eq!(counts(target), counts(&snapshot_source));
             target.assert_intact();
         };
         check(&target);
@@ -180,7 +180,7 @@ fn a_snapshot_resumes_after_a_crash_and_stays_invisible_until_it_is_installed() 
 
 #[test]
 fn an_abandoned_snapshot_leaves_no_files() {
-    let (_, all_parts) = snapshot_parts(&source(), 8, 700);
+    let (_, all_parts) = snapshot_parts(&snapshot_source(), 8, 700);
     let target = Process::with_ranges(&[8]);
     let target = target.restart_with(CrashMode::ProcessKilled, small_tables());
     let store_partially = |target: &Process, id| {
@@ -199,7 +199,7 @@ fn an_abandoned_snapshot_leaves_no_files() {
 }
 
 #[test]
-fn spans_cover_every_key_and_show_where_states_differ() {
+fn scrub_digests_cover_every_key_and_locate_a_mismatch() {
     let digests_of = |process: &Process| {
         let snapshot = process.block_on(process.store.open_snapshot(8)).unwrap();
         let (mut digests, mut from) = (Vec::new(), Bytes::new());
@@ -215,10 +215,10 @@ fn spans_cover_every_key_and_show_where_states_differ() {
             from = next;
         }
     };
-    let expected = digests_of(&source());
+    let expected = digests_of(&snapshot_source());
     assert!(expected.len() > 8);
     for n in 4..=60 {
-        let other = source();
+        let other = snapshot_source();
         other.commit(8, &[command(2, 61, &set(8, n, &[0; 300]))]);
         let digests = digests_of(&other);
         let differing = digests.iter().zip(&expected).filter(|(a, b)| a != b);

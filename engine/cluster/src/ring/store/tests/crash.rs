@@ -189,7 +189,7 @@ fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -
         if !busy {
             return workload.run().await;
         }
-        let (result, background) = zip(workload.run(), keep_busy(&store)).await;
+        let (result, background) = zip(workload.run(), write_background_load(&store)).await;
         result.and(background)
     });
     runtime.kill_all();
@@ -197,7 +197,7 @@ fn run(storage: &FaultyStorage, sync: Sync, busy: bool, history: &mut History) -
 }
 
 /// Writes to a third range, so that flushes, WAL rotations and trims overlap with the workload.
-async fn keep_busy(store: &Store) -> Result<()> {
+async fn write_background_load(store: &Store) -> Result<()> {
     store
         .create_replica(C, initial_member(), &two_voters())
         .await?;
@@ -292,14 +292,14 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
 }
 
 /// Checks recovery in a sample of crash modes, or in all of them if `TRILITH_LONG` is set.
-fn check_modes(
+fn check_crash_modes(
     storage: &FaultyStorage,
     sync: Sync,
     history: &History,
     rng: &mut Random,
     torn: bool,
 ) {
-    for mode in modes_to_check(rng) {
+    for mode in crash_modes_to_check(rng) {
         eprintln!("{mode:?}, {sync:?}");
         let survivor = storage.restart(mode);
         let torn = torn || mode.is_torn();
@@ -307,7 +307,7 @@ fn check_modes(
     }
 }
 
-fn check_every_crash(sync: Sync, latency_seed: Option<u64>) {
+fn check_every_crash_point(sync: Sync, latency_seed: Option<u64>) {
     let busy = latency_seed.is_some();
     let plan = || latency_seed.map_or_else(Plan::new, |seed| Plan::slow(seed, 4));
     let baseline = FaultyStorage::with_plan(plan());
@@ -326,7 +326,7 @@ fn check_every_crash(sync: Sync, latency_seed: Option<u64>) {
         eprintln!("{point:?}, {latency_seed:?}");
         // A crash during an operation may leave a torn tail.
         let may_be_torn = point.moment == Moment::During;
-        check_modes(&storage, sync, &history, &mut rng, may_be_torn);
+        check_crash_modes(&storage, sync, &history, &mut rng, may_be_torn);
     }
 }
 
@@ -347,24 +347,24 @@ fn check_every_failure(sync: Sync, latency_seed: Option<u64>, fault: &Fault) {
         let mut history = History::new();
         let result = run(&storage, sync, busy, &mut history);
         eprintln!("operation {index}, {latency_seed:?}: {result:?}");
-        check_modes(&storage, sync, &history, &mut rng, true);
+        check_crash_modes(&storage, sync, &history, &mut rng, true);
     }
 }
 
 #[test]
 fn a_crash_at_any_operation_loses_nothing_that_was_synced() {
-    check_every_crash(Sync::Always, None);
+    check_every_crash_point(Sync::Always, None);
 }
 
 #[test]
 fn a_crash_at_any_operation_keeps_written_entries_or_marks_the_replica_lossy() {
-    check_every_crash(Sync::EverySecond, None);
+    check_every_crash_point(Sync::EverySecond, None);
 }
 
 #[test]
 fn a_crash_during_concurrent_flushes_loses_nothing_durable() {
     for (seed, sync) in (0..4).zip([Sync::Always, Sync::No].into_iter().cycle()) {
-        check_every_crash(sync, Some(seed));
+        check_every_crash_point(sync, Some(seed));
     }
 }
 
@@ -408,7 +408,7 @@ fn a_crash_during_wal_repair_loses_nothing_durable() {
                     let mut history = History::new();
                     assert!(run(&storage, Sync::EverySecond, false, &mut history).is_err());
                     eprintln!("{kind:?} {nth}, {index}, {moment:?}");
-                    check_modes(&storage, Sync::EverySecond, &history, &mut rng, true);
+                    check_crash_modes(&storage, Sync::EverySecond, &history, &mut rng, true);
                 }
             }
         }

@@ -7,7 +7,7 @@ fn segment_count(process: &Process) -> usize {
 }
 
 /// Commits `count` entries after index `from`, and returns the last index.
-fn fill(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
+fn commit_entries(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
     for index in from + 1..=from + count {
         process.commit(range, &[put(range, 1, index, &[index as u8; 500])]);
     }
@@ -42,7 +42,7 @@ fn an_idle_range_does_not_pin_the_log() {
     process.log(2, &[Record::HardState(state(9, Some(3)))]);
     let waiting = [put(2, 9, 1, b"waits"), put(2, 9, 2, b"waits too")];
     process.log(2, &as_records(&waiting));
-    fill(&process, 1, 0, 100);
+    commit_entries(&process, 1, 0, 100);
     process.flush();
     assert!(segment_count(&process) <= 2, "{}", segment_count(&process));
     let mut objects = process.storage.objects().into_iter();
@@ -67,7 +67,7 @@ fn overwritten_entries_do_not_reappear_when_a_segment_is_deleted() {
     let process = Process::with_ranges(&[1, 2]);
     // The two overwritten entries are in different segments.
     process.log(2, &as_records(&[put(2, 1, 1, b"dead")]));
-    fill(&process, 1, 0, 20);
+    commit_entries(&process, 1, 0, 20);
     process.log(2, &as_records(&[put(2, 1, 2, b"dead")]));
     process.log(2, &as_records(&[put(2, 2, 1, b"alive")]));
     assert!(segment_count(&process) > 1);
@@ -99,7 +99,7 @@ fn a_large_unapplied_backlog_keeps_its_segments_and_is_not_copied() {
         process.log(2, &as_records(&[put(2, 1, index, &[1; 500])]));
     }
     let before = process.store.db().stats().log_bytes;
-    fill(&process, 1, 0, 5);
+    commit_entries(&process, 1, 0, 5);
     process.flush();
     let written = process.store.db().stats().log_bytes - before;
     assert!(written < 100 << 10, "{written} bytes were written again");
@@ -112,7 +112,7 @@ fn compaction_and_flushes_leave_the_store_intact() {
     let process = Process::with_ranges(&[1, 2]);
     let mut upto = 0;
     for _ in 0..6 {
-        upto = fill(&process, 1, upto, 50);
+        upto = commit_entries(&process, 1, upto, 50);
         process.flush();
     }
     process.compact();
@@ -126,7 +126,7 @@ fn compaction_and_flushes_leave_the_store_intact() {
 fn replicas_destroyed_in_quick_succession_share_one_flush() {
     let process = Process::with_ranges(&[1, 2, 3, 4]);
     for range in 1..=4 {
-        fill(&process, range, 0, 3);
+        commit_entries(&process, range, 0, 3);
     }
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
@@ -154,7 +154,7 @@ fn replicas_destroyed_in_quick_succession_share_one_flush() {
 }
 
 #[test]
-fn a_sole_voter_replays_entries_that_were_logged_again_after_their_successors() {
+fn a_sole_voter_replays_out_of_order_wal_entries_in_index_order() {
     let process = Process::bootstrap(&[5], &single_voter());
     for index in [3, 1, 2] {
         process.log(5, &as_records(&[put(5, 1, index, b"v")]));

@@ -118,7 +118,7 @@ fn check_every_failure(sync: Sync, seed: u64, fault: &Fault) {
     assert!(completed > runs / 2, "{completed} runs completed");
 }
 
-fn check_every_crash(sync: Sync, seed: u64) {
+fn check_every_crash_point(sync: Sync, seed: u64) {
     let plan = || Plan::slow(seed, 4);
     let baseline = FaultyStorage::with_plan(plan());
     run(&baseline, sync, &AckedIndexes::default()).unwrap();
@@ -138,7 +138,7 @@ fn check_every_crash(sync: Sync, seed: u64) {
 #[test]
 fn a_crash_at_any_operation_loses_nothing_that_was_acknowledged() {
     for (seed, sync) in [(0, Sync::Always), (1, Sync::EverySecond)] {
-        check_every_crash(sync, seed);
+        check_every_crash_point(sync, seed);
     }
 }
 
@@ -175,7 +175,7 @@ fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
 
 /// If each writer applied only its own entries, no apply batch would span connections.
 #[test]
-fn the_first_writer_applies_all_entries_that_share_its_write() {
+fn the_first_writer_applies_all_entries_of_its_group_commit() {
     let process = Process::bootstrap(&RANGES, &single_voter());
     let (ranges, replies) = (process.store.ranges(), Submission::default());
     let append = |range| ranges.append_local(batch(range, 0).take(1), &replies);

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Returns a store with a hard state and an entry that other nodes may rely on.
-fn with_entry(sync: Sync) -> Process {
+fn store_with_logged_entry(sync: Sync) -> Process {
     let process = Process::bootstrap_with(&[5], &two_voters(), options(sync));
     process.log(5, &[Record::HardState(state(4, Some(7)))]);
     process.log(5, &as_records(&[put(5, 4, 1, b"x")]));
@@ -15,22 +15,24 @@ fn is_lossy(process: &Process) -> bool {
 }
 
 #[test]
-fn a_process_crash_does_not_set_the_flag() {
+fn a_process_crash_does_not_set_the_loss_flag() {
     for sync in [Sync::Always, Sync::EverySecond, Sync::No] {
-        let process = with_entry(sync).restart_with(CrashMode::ProcessKilled, options(sync));
+        let process =
+            store_with_logged_entry(sync).restart_with(CrashMode::ProcessKilled, options(sync));
         assert!(!is_lossy(&process));
         assert_eq!(process.entry_ids(5), [(4, 1)]);
     }
 }
 
 #[test]
-fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
+fn a_power_loss_sets_the_loss_flag_unless_every_write_is_synced() {
     for (sync, may_lose) in [
         (Sync::Always, false),
         (Sync::EverySecond, true),
         (Sync::No, true),
     ] {
-        let process = with_entry(sync).restart_with(CrashMode::PowerLoss, options(Sync::Always));
+        let process =
+            store_with_logged_entry(sync).restart_with(CrashMode::PowerLoss, options(Sync::Always));
         assert_eq!(is_lossy(&process), may_lose, "{sync:?}");
         if !may_lose {
             assert_eq!(process.entry_ids(5), [(4, 1)]);
@@ -39,13 +41,15 @@ fn a_power_loss_sets_the_flag_unless_every_write_is_synced() {
 }
 
 #[test]
-fn setting_and_clearing_the_flag_both_survive_restarts() {
-    let process = with_entry(Sync::No).restart(CrashMode::PowerLoss);
+fn setting_and_clearing_the_loss_flag_both_survive_restarts() {
+    let process = store_with_logged_entry(Sync::No).restart(CrashMode::PowerLoss);
     assert!(is_lossy(&process));
     let process = process.kill().restart(CrashMode::PowerLoss).kill();
     assert!(is_lossy(&process));
     let cleared = [Record::HardState(state(4, None))];
-    process.log_until(5, &cleared, Durability::Synced).unwrap();
+    process
+        .log_with_durability(5, &cleared, Durability::Synced)
+        .unwrap();
     let process = process.kill();
     assert!(!is_lossy(&process));
     assert_eq!(process.range(5).state, state(4, None));
@@ -54,8 +58,8 @@ fn setting_and_clearing_the_flag_both_survive_restarts() {
 }
 
 #[test]
-fn a_power_loss_after_a_clean_shutdown_does_not_set_the_flag() {
-    let process = with_entry(Sync::No);
+fn a_power_loss_after_a_clean_shutdown_does_not_set_the_loss_flag() {
+    let process = store_with_logged_entry(Sync::No);
     process.block_on(process.store.close()).unwrap();
     let process = process.restart(CrashMode::PowerLoss);
     assert!(!is_lossy(&process));
@@ -65,8 +69,8 @@ fn a_power_loss_after_a_clean_shutdown_does_not_set_the_flag() {
 }
 
 #[test]
-fn a_torn_wal_tail_sets_the_flag() {
-    let process = with_entry(Sync::Always);
+fn a_torn_wal_tail_sets_the_loss_flag() {
+    let process = store_with_logged_entry(Sync::Always);
     process.runtime.kill_all();
     let storage = process.storage.restart(CrashMode::ProcessKilled);
     let mut objects = storage.objects().into_iter().map(|(object, _)| object);
@@ -82,7 +86,7 @@ fn a_torn_wal_tail_sets_the_flag() {
 
 #[test]
 fn unsynced_records_are_synced_when_reopening_with_sync_always() {
-    let process = with_entry(Sync::No).kill();
+    let process = store_with_logged_entry(Sync::No).kill();
     // The next run syncs the existing WAL before it records the stricter sync policy.
     let process = process.restart_with(CrashMode::ProcessKilled, options(Sync::Always));
     assert!(!is_lossy(&process));
@@ -92,13 +96,13 @@ fn unsynced_records_are_synced_when_reopening_with_sync_always() {
 }
 
 #[test]
-fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
+fn a_failed_wal_repair_stops_writes_and_sets_the_loss_flag() {
     for mode in [CrashMode::ProcessKilled, CrashMode::PowerLoss] {
-        let process = with_entry(Sync::Always);
+        let process = store_with_logged_entry(Sync::Always);
         let plan = Plan::new().always(When::kind(OpKind::SettleSynced), Fault::Fail);
         process.storage.set_plan(plan);
         let records = as_records(&[put(5, 4, 2, b"y")]);
-        let failed = process.log_until(5, &records, Durability::Synced);
+        let failed = process.log_with_durability(5, &records, Durability::Synced);
         assert_eq!(failed.unwrap_err().kind(), ErrorKind::Unknown);
         assert!(process.store.append(5, LogId::default(), &records).is_err());
         // The applied state is still readable.
@@ -110,7 +114,9 @@ fn a_failed_wal_repair_stops_writes_and_sets_the_flag() {
         // The WAL is usable again.
         let next = process.entry_ids(5).len() as u64 + 1;
         let records = as_records(&[put(5, 5, next, b"z")]);
-        process.log_until(5, &records, Durability::Synced).unwrap();
+        process
+            .log_with_durability(5, &records, Durability::Synced)
+            .unwrap();
         let process = process.restart_with(CrashMode::PowerLoss, options(Sync::Always));
         assert_eq!(process.entry_ids(5).len() as u64, next, "{mode:?}");
     }

@@ -136,10 +136,16 @@ impl Process {
     }
 
     fn log(&self, range: RangeId, records: &[Record]) {
-        self.log_until(range, records, Durability::Written).unwrap();
+        self.log_with_durability(range, records, Durability::Written)
+            .unwrap();
     }
 
-    fn log_until(&self, range: RangeId, records: &[Record], durability: Durability) -> Result<()> {
+    fn log_with_durability(
+        &self,
+        range: RangeId,
+        records: &[Record],
+        durability: Durability,
+    ) -> Result<()> {
         let ticket = self.store.append(range, LogId::default(), records)?;
         self.block_on(self.store.ranges().await_durable(ticket, durability))
     }
@@ -256,7 +262,7 @@ fn range_of_key(key: &[u8]) -> RangeId {
 }
 
 /// The crash modes to test: a process kill, a power loss and a random torn write, or all if `TRILITH_LONG` is set.
-fn modes_to_check(rng: &mut Random) -> Vec<CrashMode> {
+fn crash_modes_to_check(rng: &mut Random) -> Vec<CrashMode> {
     let modes: Vec<CrashMode> = CrashMode::all(0..4).collect();
     if std::env::var("TRILITH_LONG").is_ok() {
         return modes;

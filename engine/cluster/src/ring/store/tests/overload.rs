@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 
-use super::replace::{snapshot_head, snapshot_parts, source, stage_snapshot};
+use super::replace::{snapshot_header, snapshot_parts, snapshot_source, stage_snapshot};
 use super::*;
 use trilith_store::{MaybeSend, Work};
 
@@ -48,11 +48,11 @@ impl Process {
         self.compact();
     }
 
-    /// Starts installing a snapshot of [`source`] as range 8.
+    /// Starts installing a snapshot of [`snapshot_source`] as range 8.
     fn start_install(&self) -> TaskResult {
-        let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+        let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
         stage_snapshot(self, 8, 77, &parts);
-        let (head, state) = (snapshot_head(77, last_id), state(6, Some(2)));
+        let (head, state) = (snapshot_header(77, last_id), state(6, Some(2)));
         self.start_task(|store| async move { store.install_snapshot(8, &head, state).await })
     }
 
@@ -91,7 +91,7 @@ fn a_range_is_installed_between_two_that_are_destroyed_in_the_same_batch() {
 }
 
 #[test]
-fn level_0_is_not_merged_across_a_memtable_that_waits_to_be_flushed() {
+fn intra_l0_compaction_does_not_span_an_unflushed_memtable() {
     let process = Process::with_ranges(&[7, 8, 9]);
     let write = |index, value: &[u8]| {
         for range in [7, 9] {
@@ -154,7 +154,7 @@ async fn churn_replica(
             store
                 .store_snapshot_part(range, (id, 0), part.clone(), true)
                 .await?;
-            let head = snapshot_head(id, last_id);
+            let head = snapshot_header(id, last_id);
             store.install_snapshot(range, &head, state(6, None)).await?;
         }
         pause(&store, &mut rng, 4_000).await;
@@ -167,7 +167,7 @@ async fn churn_replica(
 /// ranges in one batch. This simulates one store in which both are common.
 #[test]
 fn replicas_are_created_and_destroyed_while_background_work_is_starved() {
-    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
     let seeds: Vec<u64> = match std::env::var_os("TRILITH_LONG") {
         Some(_) => (0..200).collect(),
         // Seed 0 reaches the race of the first test above, and seed 42 that of the second.

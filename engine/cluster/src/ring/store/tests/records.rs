@@ -89,7 +89,7 @@ fn an_entry_of_another_term_truncates_the_log_from_its_index() {
 }
 
 #[test]
-fn nothing_is_visible_before_it_is_applied_and_nothing_is_applied_by_opening() {
+fn unapplied_entries_stay_invisible_even_after_reopening() {
     let process = Process::with_ranges(&[9]);
     let entries = [put(9, 1, 1, b"x"), put(9, 1, 2, b"y")];
     process.log(9, &as_records(&entries));

@@ -1,7 +1,7 @@
 //! Tests of repairing the WAL online, after a full disk or a failed fsync.
 
 use super::overload::TaskResult;
-use super::replace::{snapshot_parts, source};
+use super::replace::{snapshot_parts, snapshot_source};
 use super::*;
 
 impl Process {
@@ -106,7 +106,11 @@ fn a_failed_sync_is_repaired_without_losing_entries() {
         let plan = Plan::new().once(When::kind(OpKind::SettleSynced), Fault::Fail);
         process.storage.set_plan(plan);
         process.log(6, &as_records(&[no_op(1, 2)]));
-        let sync = |record| process.log_until(5, &[record], Durability::Synced).unwrap();
+        let sync = |record| {
+            process
+                .log_with_durability(5, &[record], Durability::Synced)
+                .unwrap()
+        };
         sync(Record::Entry(put(5, 2, 4, b"in doubt")));
         assert!(process.store.transient_error().is_none());
         sync(Record::HardState(state(2, Some(7))));
@@ -120,7 +124,7 @@ fn destroys_and_snapshot_parts_wait_for_free_space() {
     let process = Process::populated();
     process.storage.set_full(true);
     let destroyed = process.spawn_task(|store| async move { store.destroy(6).await });
-    let part = snapshot_parts(&source(), 8, 1 << 20).1.remove(0);
+    let part = snapshot_parts(&snapshot_source(), 8, 1 << 20).1.remove(0);
     let staged = process.spawn_task(|store| async move {
         let stored = store.store_snapshot_part(5, (1, 0), part, true).await;
         stored.map(drop)

@@ -7,7 +7,7 @@ use trilith_redis::command::Paging;
 
 use super::*;
 
-pub(super) fn snapshot_head(id: u64, at: LogId) -> SnapshotHeader {
+pub(super) fn snapshot_header(id: u64, at: LogId) -> SnapshotHeader {
     SnapshotHeader {
         id,
         at,
@@ -61,7 +61,7 @@ fn add_replica(process: &Process, range: RangeId, incarnation: LogId) -> Result<
 }
 
 /// Returns a snapshot source whose range 8 has small, large and expiring values, in memory and in SSTables.
-pub(super) fn source() -> Process {
+pub(super) fn snapshot_source() -> Process {
     let process = Process::with_ranges(&[7, 8]);
     let expiry = Expiry::Set(Deadline::At(NOW_MS as i64 + 10));
     process.commit(7, &[put(7, 1, 1, b"another range")]);
@@ -78,7 +78,7 @@ pub(super) fn source() -> Process {
 
 #[test]
 fn a_snapshot_is_the_state_at_its_index() {
-    let process = source();
+    let process = snapshot_source();
     let snapshot = process.block_on(process.store.open_snapshot(8)).unwrap();
     assert_eq!(snapshot.at(), LogId { term: 2, index: 60 });
     let read = |number| process.block_on(process.store.read_snapshot_part(&snapshot, number, 2000));
@@ -104,9 +104,9 @@ fn a_snapshot_is_the_state_at_its_index() {
 
 #[test]
 fn an_install_replaces_data_log_and_hard_state() {
-    let source = source();
+    let snapshot_source = snapshot_source();
     for max_bytes in [500, 5000, 1 << 20] {
-        let (last_id, parts) = snapshot_parts(&source, 8, max_bytes);
+        let (last_id, parts) = snapshot_parts(&snapshot_source, 8, max_bytes);
         let target = Process::with_ranges(&[8, 9]);
         // Keys that the snapshot does not have, in tables, in memory, and logged only.
         for index in 100..130 {
@@ -121,7 +121,7 @@ fn an_install_replaces_data_log_and_hard_state() {
         target.log(8, &as_records(&[put(8, 1, 31, b"void")]));
         target.log(8, &[Record::HardState(state(1, Some(1)))]);
         stage_snapshot(&target, 8, 77, &parts);
-        let (head, hard_state) = (snapshot_head(77, last_id), state(6, Some(2)));
+        let (head, hard_state) = (snapshot_header(77, last_id), state(6, Some(2)));
         target.install(8, &head, hard_state).unwrap();
         let check = |target: &Process| {
             assert_eq!(target.get(8, 1).unwrap(), b"small");
@@ -136,7 +136,7 @@ fn an_install_replaces_data_log_and_hard_state() {
         assert_eq!(target.store.dbsize(), 61);
         // Both replicas have the same records, including expired keys.
         let records = |process| snapshot_parts(process, 8, 1 << 20).1;
-        assert_eq!(records(&target), records(&source));
+        assert_eq!(records(&target), records(&snapshot_source));
         target.assert_intact();
         // The log continues after the snapshot's last entry.
         target.commit(8, &[put(8, 6, 61, b"next")]);
@@ -165,7 +165,7 @@ fn an_install_may_lower_the_applied_index() {
     process.commit(8, &more);
     process.flush();
     stage_snapshot(&process, 8, 1, &parts);
-    let head = snapshot_head(1, last_id);
+    let head = snapshot_header(1, last_id);
     process.install(8, &head, state(3, None)).unwrap();
     assert_eq!(process.store.dbsize(), 1);
     assert_eq!(process.store.ranges().flushed_indexes().1, [(8, 1)]);
@@ -203,7 +203,7 @@ fn a_destroyed_replica_stays_destroyed_after_a_restart() {
 
 #[test]
 fn a_recreated_replica_has_no_data_of_its_earlier_incarnation() {
-    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
     for is_read_before in [true, false] {
         let process = Process::with_ranges(&[8, 9]);
         process.commit(9, &[put(9, 1, 1, b"stays")]);
@@ -216,7 +216,7 @@ fn a_recreated_replica_has_no_data_of_its_earlier_incarnation() {
         }
         // Install before any other flush: the deletion of the old incarnation must not hide the snapshot's keys.
         stage_snapshot(&process, 8, 77, &parts);
-        let head = snapshot_head(77, last_id);
+        let head = snapshot_header(77, last_id);
         process.install(8, &head, state(6, Some(2))).unwrap();
         let check = |process: &Process| {
             assert_eq!(process.get(8, 1).unwrap(), b"small");
@@ -260,13 +260,13 @@ fn replicas_recreated_in_sequence_share_one_hash_table_sweep() {
 
 #[test]
 fn the_first_replica_of_a_range_is_installed_without_a_flush() {
-    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
     let process = Process::with_ranges(&[8, 9]);
     process.commit(9, &[put(9, 1, 1, b"stays")]);
     stage_snapshot(&process, 8, 77, &parts);
     let flushes = || process.store.db().stats().flushes;
     let before = flushes();
-    let head = snapshot_head(77, last_id);
+    let head = snapshot_header(77, last_id);
     process.install(8, &head, state(6, Some(2))).unwrap();
     assert_eq!(flushes(), before);
     // Later writes are newer than the snapshot, in whichever level they end up.
@@ -349,8 +349,8 @@ fn a_failed_destroy_does_not_affect_the_rest_of_its_batch() {
 
 #[test]
 fn concurrent_snapshot_installs_share_two_flushes() {
-    let source = source();
-    let (last_id, parts) = snapshot_parts(&source, 8, 1 << 20);
+    let snapshot_source = snapshot_source();
+    let (last_id, parts) = snapshot_parts(&snapshot_source, 8, 1 << 20);
     // One snapshot serves for all ranges, because installing does not inspect its keys.
     let ranges: Vec<RangeId> = (0..20).collect();
     let target = Process::with_ranges(&ranges);
@@ -360,7 +360,7 @@ fn concurrent_snapshot_installs_share_two_flushes() {
         stage_snapshot(&target, range, 77, &parts);
     }
     let before = target.store.db().stats().flushes;
-    let (head, store) = (snapshot_head(77, last_id), &target.store);
+    let (head, store) = (snapshot_header(77, last_id), &target.store);
     let installs = ranges[1..19].iter().map(|&range| {
         let head = &head;
         let future: Pin<Box<dyn Future<Output = ()> + '_>> = Box::pin(async move {

@@ -4,22 +4,22 @@ use futures_lite::future::{or, poll_once};
 use trilith_redis::command::Paging;
 use trilith_store::{Range, Work};
 
-use super::replace::{snapshot_head, snapshot_parts, source, stage_snapshot};
+use super::replace::{snapshot_header, snapshot_parts, snapshot_source, stage_snapshot};
 use super::*;
 
 /// Stores a snapshot of range 8, and returns the future that installs it.
 fn prepare_install(target: &Process) -> impl Future<Output = ()> {
-    let (last_id, parts) = snapshot_parts(&source(), 8, 1 << 20);
+    let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
     stage_snapshot(target, 8, 77, &parts);
     async move {
-        let head = snapshot_head(77, last_id);
+        let head = snapshot_header(77, last_id);
         let install = target.store.install_snapshot(8, &head, state(6, None));
         install.await.unwrap();
     }
 }
 
 #[test]
-fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new() {
+fn reads_are_rejected_until_snapshot_install_clears_stale_hash_table_entries() {
     let target = Process::with_ranges(&[8]);
     let store = &target.store;
     target.commit(8, &[put(8, 1, 1, b"old")]);
@@ -38,7 +38,7 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
         result.unwrap().map(|result| result.reply)
     };
     let measure = || {
-        target.block_on(store.measure(8)).unwrap();
+        target.block_on(store.measure_data_size(8)).unwrap();
         store.commands().data_size().range_size(8)
     };
     assert_eq!(read(), None);
@@ -53,7 +53,7 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
 }
 
 #[test]
-fn an_arriving_range_does_not_appear_in_an_earlier_pin() {
+fn an_installed_snapshot_is_invisible_to_an_earlier_pin() {
     let target = Process::with_ranges(&[8, 9]);
     target.commit(9, &[put(9, 1, 1, b"another range")]);
     let pin = target.store.ranges().pin();

@@ -1,7 +1,7 @@
 //! Tests of the effects of applied entries, and of their visibility to reads.
 
 use super::*;
-use crate::ring::store::{LOST_WRITES, SweepCursor};
+use crate::ring::store::{LOST_WRITES_FILE, SweepCursor};
 
 fn expiring_entry(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
     let expiry = Expiry::Set(Deadline::At(at_ms as i64));
@@ -26,7 +26,7 @@ fn a_clear_affects_only_its_range() {
 }
 
 #[test]
-fn counts_are_exact_after_a_crash_at_any_distance_from_a_flush() {
+fn key_counts_are_exact_after_a_crash_between_flushes() {
     let mut process = Process::with_ranges(&[3, 4]);
     let mut entries = [Vec::new(), Vec::new()];
     for index in 1..=40 {
@@ -156,7 +156,7 @@ fn lost_writes_are_recorded_in_readable_form() {
 fn lost_writes_are_recorded_after_a_failed_sync_of_their_file() {
     let process = Process::with_ranges(&[6]);
     save_lost_writes(&process, &[put(6, 1, 2, b"first")]);
-    let file = Object::Archive(LOST_WRITES.into());
+    let file = Object::Archive(LOST_WRITES_FILE.into());
     let plan = Plan::new().once(When::kind(OpKind::SettleSynced).of(file), Fault::Fail);
     process.storage.set_plan(plan);
     save_lost_writes(&process, &[put(6, 1, 3, b"second")]);

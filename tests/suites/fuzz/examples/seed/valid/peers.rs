@@ -6,12 +6,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use trilith_cluster::ring::effect::{self, ReadLevel};
 use trilith_cluster::ring::health::{Condition, HealthReport};
-use trilith_cluster::ring::lineage::{Claim, Lineage, Verdict};
+use trilith_cluster::ring::lineage::{AdmissionVerdict, Lineage, LineageClaim};
 use trilith_cluster::ring::message::{Body, Message, ScrubSpan};
 use trilith_cluster::ring::meta::{Proposal, encode_map, encode_proposal};
 use trilith_cluster::ring::mux::{
-    Deadline, ForwardedRead, ForwardedRequest, Inquiry, OldestWaiter, Packet, PageRequest,
-    PeerMessage, RequestKind, RequestStatus,
+    Deadline, ForwardedRead, ForwardedRequest, OldestWaiter, Packet, PageRequest, PeerMessage,
+    RequestKind, RequestStatus, StatusQuery,
 };
 use trilith_cluster::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
@@ -34,11 +34,11 @@ pub fn write_all() -> SeedResult {
     packet("replication", replication(), &[])?;
     let mut lineage = Lineage::default();
     lineage.push(5, 100, false);
-    let claim = postcard::to_allocvec(&Claim {
+    let claim = postcard::to_allocvec(&LineageClaim {
         lineage,
         has_marked_replicas_lossy: false,
     })?;
-    let verdict = postcard::to_allocvec(&Verdict::Copy("127.0.0.1:6379".into()))?;
+    let verdict = postcard::to_allocvec(&AdmissionVerdict::Copy("127.0.0.1:6379".into()))?;
     packet("health", health(), &[(7, &claim), (7, &verdict)])?;
     let resume = [&[1; 16][..], &[0; 9], b"\x04\0\0\0news"].concat();
     let frames = [(5, &resume[..]), (3, b"\x04\0\0\0newsrain")];
@@ -94,7 +94,7 @@ fn forwarding() -> Vec<PeerMessage> {
     vec![
         forward(RequestKind::Write),
         forward(RequestKind::Call),
-        PeerMessage::Inquiry(Inquiry {
+        PeerMessage::StatusQuery(StatusQuery {
             range,
             term,
             requests: vec![request],
@@ -161,7 +161,7 @@ fn health() -> Vec<PeerMessage> {
     let report = HealthReport {
         condition: Condition::CatchingUp,
         reaches: vec![(NodeId(2), 5)],
-        absent_voters: vec![NodeId(3)],
+        unavailable_voters: vec![NodeId(3)],
         ..HealthReport::default()
     };
     let extend = PeerMessage::ExtendDeadline {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::ring::driver::requests::done;
+use crate::ring::driver::requests::done_outcome;
 use crate::ring::driver::{Consistency, Env, Op, Shard};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
@@ -21,7 +21,10 @@ use trilith_store::{Runtime, Storage};
 pub(super) type PiggybackedReads<S, R> = Vec<(usize, Arc<PiggybackedRead<S, R>>)>;
 
 /// Whether a range has several replicas, and a commit confirms leadership as strongly as `consistency` requires.
-pub(super) fn commit_confirms(configuration: &Configuration, consistency: Consistency) -> bool {
+pub(super) fn commit_confirms_leadership(
+    configuration: &Configuration,
+    consistency: Consistency,
+) -> bool {
     let quorum = configuration.voters.quorum;
     let needed = match consistency.read_level() {
         ReadLevel::Strong { min_replicas } => quorum.confirm_quorum().max(min_replicas),
@@ -43,10 +46,11 @@ pub(super) fn can_piggyback<S: Storage, R: Runtime>(
         let can_find_writes = || {
             shard.env.mode == Mode::Standalone
                 && replica.is_up_to_date()
-                && configuration.writes_survive()
+                && configuration.writes_survive_failover()
                 && configuration.commit_implies_ack(consistency.w)
         };
-        commit_confirms(configuration, consistency) && (replica.is_leader() || can_find_writes())
+        commit_confirms_leadership(configuration, consistency)
+            && (replica.is_leader() || can_find_writes())
     })
 }
 
@@ -75,7 +79,7 @@ pub(super) async fn finish<S: Storage, R: Runtime>(
                 env.counters.record_reads(reads.hits, reads.misses);
                 reply
             });
-            Some(done(reply, 0))
+            Some(done_outcome(reply, 0))
         } else {
             interrupted.insert(range);
             (ops[index..].iter().any(may_be_written)).then_some(Outcome::Unknown)

@@ -29,7 +29,7 @@ pub struct PendingRound<S: Storage, R: Runtime> {
     /// The indexes of the operations, in the order of their requests.
     indexes: Vec<usize>,
     /// The number of operations of each request.
-    lens: Vec<usize>,
+    ops_per_request: Vec<usize>,
     piggybacked: PiggybackedReads<S, R>,
 }
 
@@ -45,7 +45,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             consistency,
             group: RequestGroup::default(),
             indexes: Vec::with_capacity(pending.len()),
-            lens: Vec::new(),
+            ops_per_request: Vec::new(),
             piggybacked: Vec::new(),
         };
         let (mut must_execute_effects, mut remote_reads) = (false, Vec::new());
@@ -73,7 +73,11 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
     /// Waits for the outcomes of submitted operations.
     pub async fn finish(&self, round: PendingRound<S, R>, ops: &mut [Op<'_>]) {
         let mut indexes = &round.indexes[..];
-        for (&len, outcome) in round.lens.iter().zip(round.group.wait_all().await) {
+        for (&len, outcome) in round
+            .ops_per_request
+            .iter()
+            .zip(round.group.wait_all().await)
+        {
             assign_outcomes(outcome, &indexes[..len], ops);
             indexes = &indexes[len..];
         }
@@ -97,9 +101,9 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             .or_else(next)
         else {
             group.add(Some(Outcome::NotLeader(None)));
-            return round.lens.push(reads.len());
+            return round.ops_per_request.push(reads.len());
         };
-        round.lens.extend(reads.iter().map(|_| 1));
+        round.ops_per_request.extend(reads.iter().map(|_| 1));
         let kind = match consistency.accepts_streaming && self.cluster.supports_semantics_v4() {
             true => PeerMessage::PagedReadRequest,
             false => PeerMessage::ReadRequest,
@@ -155,7 +159,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
             Kind::AdvanceClock => (MuxInput::Range(range, Input::AdvanceClock { request }), 1),
         };
         self.indexes.extend(&pending[..len]);
-        self.lens.push(len);
+        self.ops_per_request.push(len);
         if let Some(queue) = shard.queues.get_mut(&range) {
             let submitted = pending[..len].iter().map(|&index| &ops[index]);
             for op in submitted.filter(|op| op.failed_attempts == 0) {

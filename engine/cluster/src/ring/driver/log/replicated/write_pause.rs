@@ -3,7 +3,7 @@
 use super::{ReplicatedLog, piggyback};
 use crate::ring::driver::Consistency;
 use crate::ring::driver::log::{Effects, ReadPoint};
-use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY};
+use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, JobError, MAX_ATOMIC_BYTES, RETRY};
 use crate::ring::effect::{Input, Outcome, Rejection};
 use crate::ring::ids::{RangeId, Term};
 use crate::ring::replica::Replica;
@@ -25,7 +25,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         range: RangeId,
     ) -> Result<(WritePauseGuard<'_, S, R>, ReadPoint), JobError> {
         // A range leaves the single-replica fast path only once the store has applied its entries.
-        if self.env.is_read_only() && self.shards.lock(range).mux.is_granted(range) {
+        if self.env.is_read_only() && self.shards.lock(range).mux.is_raft_bypassed(range) {
             return Err(JobError::Outcome(Outcome::Rejected(Rejection::ReadOnly)));
         }
         let mut guard = WritePauseGuard {
@@ -51,8 +51,10 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         let term = self.shards.term_as_leader(range).ok_or(RETRY)?;
         self.confirm_term(range, term, consistency).await?;
         // A weak read does not wait for the entries of earlier leaders.
-        let is_taking_over = self.shards.replica_matches(range, Replica::is_taking_over);
-        match is_taking_over || self.shards.is_clock_uncertain(range) {
+        let is_applying_previous_terms = self
+            .shards
+            .replica_matches(range, Replica::is_applying_previous_terms);
+        match is_applying_previous_terms || self.shards.is_clock_uncertain(range) {
             true => Err(RETRY),
             false => Ok(self.current_point(range, term)),
         }
@@ -90,7 +92,7 @@ impl<S: Storage, R: Runtime> WritePauseGuard<'_, S, R> {
     ) -> Result<(), JobError> {
         let (log, range, term) = (self.log, self.range, self.term);
         // If a key was seen as expired, log the current time, or the next leader could resurrect it (rule 11).
-        let advances_clock = !effects.expired_in.is_empty() && !log.env.is_read_only();
+        let advances_clock = !effects.ranges_with_expired.is_empty() && !log.env.is_read_only();
         let payload = effects.payloads.remove(&range);
         let Some(mut payload) = payload.or_else(|| advances_clock.then(no_effects_payload)) else {
             drop(self);
@@ -99,17 +101,21 @@ impl<S: Storage, R: Runtime> WritePauseGuard<'_, S, R> {
             }
             return Ok(());
         };
-        let commit_confirms = |replica: &Replica| {
-            replica.is_leader() && piggyback::commit_confirms(replica.configuration(), consistency)
+        let commit_confirms_leadership = |replica: &Replica| {
+            replica.is_leader()
+                && piggyback::commit_confirms_leadership(replica.configuration(), consistency)
         };
-        if !log.shards.replica_matches(range, commit_confirms) {
+        if !log
+            .shards
+            .replica_matches(range, commit_confirms_leadership)
+        {
             log.confirm_term(range, term, consistency).await?;
         }
-        if !effects.receipts.is_empty() {
-            payload = with_receipts(&effects.receipts, &payload);
+        if !effects.request_ids.is_empty() {
+            payload = with_receipts(&effects.request_ids, &payload);
         }
         if payload.len() > MAX_ATOMIC_BYTES {
-            return Err(ATOMIC_LIMIT.into());
+            return Err(ATOMIC_WRITE_TOO_LARGE.into());
         }
         // On a full disk, leave the decision to the replica, because another replica may be able to take over.
         if !log.env.is_read_only() {

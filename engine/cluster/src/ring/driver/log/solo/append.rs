@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use super::SoloLog;
-use super::full::NOT_WRITTEN;
+use super::full::REJECTED_BY_STORE;
 use crate::ring::driver::log::ownership::OwnedRangesGuard;
-use crate::ring::driver::requests::done;
+use crate::ring::driver::requests::done_outcome;
 use crate::ring::driver::{Consistency, Kind, Op};
 use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
@@ -97,7 +97,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let is_known = match result {
             Some(result) => result.map_err(|error| self.shards.fail(error)).is_ok(),
             None => {
-                self.finish_later(ticket);
+                self.apply_in_background(ticket);
                 keeps_reserve && Box::pin(ranges.await_outcome(ticket, submission)).await
             }
         };
@@ -109,7 +109,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     }
 
     /// Applies entries in the background, after their task has stopped waiting for them.
-    fn finish_later(&self, ticket: Ticket) {
+    fn apply_in_background(&self, ticket: Ticket) {
         self.shards.check_store();
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
         self.env.spawn(async move {
@@ -129,7 +129,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             false => None,
         };
         if self.env.is_delete_only() {
-            self.reject_growth(ops);
+            self.reject_ops_without_space(ops);
         }
         // A direct append cannot satisfy W > 1, and would overtake piggybacked reads.
         let may_append =
@@ -141,11 +141,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             let mut replies = submission.take().requests.results.into_iter();
             for (index, range) in appended {
                 ops[index].outcome = Some(match (outcome, replies.next()) {
-                    (AppendOutcome::Applied, Some(PipelineResult::Reply(reply))) => done(reply, 0),
+                    (AppendOutcome::Applied, Some(PipelineResult::Reply(reply))) => {
+                        done_outcome(reply, 0)
+                    }
                     (AppendOutcome::Applied, Some(PipelineResult::Empty)) => {
                         self.read_at_applied(range)
                     }
-                    (AppendOutcome::Discarded, _) => NOT_WRITTEN,
+                    (AppendOutcome::Discarded, _) => REJECTED_BY_STORE,
                     _ => Outcome::Unknown,
                 });
             }
@@ -184,7 +186,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         // so wait for entries that cannot be applied.
         let ticket = ticket.and_then(Result::ok);
         for &(index, _) in &pending {
-            ops[index].outcome = Some(ticket.map_or(NOT_WRITTEN, |_| Outcome::Unknown));
+            ops[index].outcome = Some(ticket.map_or(REJECTED_BY_STORE, |_| Outcome::Unknown));
         }
         Some((ticket?, submission, pending))
     }

@@ -9,7 +9,7 @@ use super::SoloLog;
 use super::admission::SoloPauseGuard;
 use super::append::AppendOutcome;
 use crate::ring::driver::log::{Effects, ReadPoint};
-use crate::ring::driver::response::{ATOMIC_LIMIT, JobError, MAX_ATOMIC_BYTES, RETRY};
+use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, JobError, MAX_ATOMIC_BYTES, RETRY};
 use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
@@ -27,7 +27,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             let result = match ticket {
                 Some(ticket) => {
                     store
-                        .unless_unwritable(store.ranges().await_applied(ticket))
+                        .cancel_if_unwritable(store.ranges().await_applied(ticket))
                         .await
                 }
                 None => Ok(Ok(())),
@@ -101,11 +101,11 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let (env, store) = (&self.env, &self.env.store);
         if point.last_entries.is_none() {
             // If the storage keeps a space reserve, retry: the effects only remove data, and the log will soon have space.
-            let error = store.transient_error().filter(|_| !env.lacked_space());
+            let error = store.transient_error().filter(|_| !env.was_storage_full());
             return Err(error.map_or(RETRY, JobError::from));
         }
         if bytes > MAX_ATOMIC_BYTES {
-            return Err(ATOMIC_LIMIT.into());
+            return Err(ATOMIC_WRITE_TOO_LARGE.into());
         }
         if env.is_read_only()
             && !env.is_delete_only()

@@ -10,17 +10,17 @@ use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 /// The outcome of a write that the store rejected or discarded.
-pub(super) const NOT_WRITTEN: Outcome = Outcome::Rejected(Rejection::ReadOnly);
+pub(super) const REJECTED_BY_STORE: Outcome = Outcome::Rejected(Rejection::ReadOnly);
 
 /// The bytes that DEL may log once the space reserve is nearly exhausted. The rest is for FLUSHDB, FLUSHALL and elections.
-const MAX_OVERDRAFT_BYTES: u64 = 16 << 10;
+const MAX_DEL_BYTES_PAST_HEADROOM: u64 = 16 << 10;
 
 impl Op<'_> {
     /// Whether the operation is accepted when deletes have nearly exhausted the reserve.
-    fn may_overdraw(&self, overdraft: u64) -> bool {
+    fn may_exceed_headroom(&self, overdraft: u64) -> bool {
         match self.command.map(|command| command.split_database().1) {
             Some(Command::FlushAll | Command::FlushDb) => true,
-            Some(Command::Del(_)) | None => overdraft < MAX_OVERDRAFT_BYTES,
+            Some(Command::Del(_)) | None => overdraft < MAX_DEL_BYTES_PAST_HEADROOM,
             Some(_) => !self.is_write(),
         }
     }
@@ -40,36 +40,37 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     }
 
     /// Rejects the operations for which a full storage has no space.
-    pub(super) fn reject_growth(&self, ops: &mut [Op<'_>]) {
+    pub(super) fn reject_ops_without_space(&self, ops: &mut [Op<'_>]) {
         let overdraft = self.env.store.ranges().bytes_past_headroom();
         for op in ops {
-            if op.adds_data() || overdraft.is_some_and(|bytes| !op.may_overdraw(bytes)) {
-                op.outcome = Some(NOT_WRITTEN);
+            if op.adds_data() || overdraft.is_some_and(|bytes| !op.may_exceed_headroom(bytes)) {
+                op.outcome = Some(REJECTED_BY_STORE);
             }
         }
     }
 
     /// Whether an operation that was rejected for lack of space should be retried.
-    pub fn waits_for_space(&self, op: &Op<'_>, start_ms: u64) -> bool {
-        self.env.lacked_space()
+    pub fn should_retry_when_full(&self, op: &Op<'_>, start_ms: u64) -> bool {
+        self.env.was_storage_full()
             && !op.adds_data()
             && !self.env.is_overdue(start_ms + RETRY_TIMEOUT_MS)
     }
 
     /// On a single node, waits until the ranges that `ops` write are on the fast path, for example after a start. An entry
     /// appended through Raft cannot be discarded, so one that does not fit would block the log.
-    pub async fn await_ownership(&self, ops: &[Op<'_>], start_ms: u64) {
-        self.await_clocks(ops).await;
+    pub async fn await_fast_path(&self, ops: &[Op<'_>], start_ms: u64) {
+        self.await_clock_step_back(ops).await;
         let (env, cluster) = (&self.env, &self.replicated.cluster);
         let may_be_single_node = || cluster.is_single_node() || cluster.map().is_none();
         for op in ops.iter().filter(|op| op.is_write()) {
             let is_rejected = || env.is_delete_only() && op.adds_data();
-            let must_wait = || !self.try_to_own(op) && !is_rejected() && may_be_single_node();
+            let must_wait =
+                || !self.try_enter_fast_path(op) && !is_rejected() && may_be_single_node();
             env.wait_while(start_ms + RETRY_TIMEOUT_MS, must_wait).await;
         }
     }
 
-    fn try_to_own(&self, op: &Op<'_>) -> bool {
+    fn try_enter_fast_path(&self, op: &Op<'_>) -> bool {
         if !self.owns(op.range) {
             let index = self.shards.shard_of(op.range);
             (self.shards).step(index, |shard, now| self.acquire(shard, now));

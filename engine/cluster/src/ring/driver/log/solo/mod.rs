@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     /// Moves every range of a shard to the fast path, if its replica permits that.
     pub fn acquire(&self, shard: &mut Shard<S, R>, now: Now) {
         for (&range, _) in shard.queues.iter().filter(|(_, queue)| queue.is_idle()) {
-            if let Some(ownership) = shard.mux.grant(now, range) {
+            if let Some(ownership) = shard.mux.grant_log_ownership(now, range) {
                 self.owned.lock(|| now).insert(range, ownership);
             }
         }
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 return shards.fail(error);
             }
             shards.step(shards.shard_of(range), |shard, now| {
-                (shard.mux).reclaim(now, range, &ownership, &mut shard.effects);
+                (shard.mux).reclaim_log_ownership(now, range, &ownership, &mut shard.effects);
             });
         });
     }
@@ -118,7 +118,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     /// Waits until no range of an atomic group of writes is stepping its clock back. For such a step, the ranges leave the
     /// fast path, and then return to it one by one.
-    pub async fn await_clocks(&self, ops: &[Op<'_>]) {
+    pub async fn await_clock_step_back(&self, ops: &[Op<'_>]) {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let is_stepping_back = || {
             let mut owned = self.lock();

@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Runs `work`, and returns the number of entries that the leader of range 0 applied meanwhile.
-    pub(crate) fn count_entries(&self, work: impl FnOnce()) -> u64 {
+    pub(crate) fn count_applied_entries(&self, work: impl FnOnce()) -> u64 {
         let before = self.applied_index(self.leader_of(0));
         work();
         self.applied_index(self.leader_of(0)) - before
@@ -50,7 +50,7 @@ fn cluster_with_source() -> Cluster {
 
 /// Runs the incremental command `line` once per log entry that it writes: calls `interfere` after that entry, then `check`
 /// with the reply.
-fn at_every_increment(
+fn interfere_after_each_entry(
     line: &str,
     interfere: impl Fn(&mut Cluster, usize),
     check: impl Fn(&Cluster, Option<Reply>),
@@ -59,7 +59,7 @@ fn at_every_increment(
         let mut cluster = cluster_with_source();
         let (leader, follower) = cluster.leader_and_follower();
         let start = cluster.applied_index(leader);
-        let replies = cluster.client(follower, vec![vec![request(line)]]);
+        let replies = cluster.spawn_client(follower, vec![vec![request(line)]]);
         while cluster.applied_index(leader) < start + entries {
             cluster.sleep_ms(1);
             if !replies.lock().is_empty() {
@@ -76,7 +76,7 @@ fn at_every_increment(
 #[test]
 fn a_build_survives_a_failover_at_any_increment_without_leaks() {
     let line = "ZUNIONSTORE to 1 from";
-    at_every_increment(line, Cluster::restart, |cluster, reply| {
+    interfere_after_each_entry(line, Cluster::restart, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(150)));
         assert_eq!(cluster.query(0, "ZINTERCARD 2 from to"), Reply::Int(150));
         assert_eq!(cluster.count_chunked_values(0), 2);
@@ -89,7 +89,7 @@ fn a_crash_at_any_increment_leaves_the_old_or_the_new_value() {
         (0..3).for_each(|index| cluster.kill(index));
         (0..3).for_each(|index| cluster.restart(index));
     };
-    at_every_increment("COPY from to REPLACE", crash, |cluster, _| {
+    interfere_after_each_entry("COPY from to REPLACE", crash, |cluster, _| {
         let members = |key| cluster.query(0, &format!("ZRANGE {key} 0 -1"));
         let is_old = members("to") == Reply::Array(vec![bulk("old")]);
         assert!(is_old || members("to") == members("from"));
@@ -102,10 +102,12 @@ fn a_write_to_the_source_at_any_increment_is_not_lost() {
     // The write bypasses the key lock, like a write that was already in flight.
     let write = |cluster: &mut Cluster, leader: usize| {
         let (parts, write) = (&cluster.node(leader).inner, command("ZADD from 0 late"));
-        let written = parts.proposer.run_on(0, &write, Consistency::default());
+        let written = parts
+            .proposer
+            .run_on_range(0, &write, Consistency::default());
         assert_eq!(cluster.block_on(written), Ok(Reply::Int(1)));
     };
-    at_every_increment("MOVE from 1", write, |cluster, reply| {
+    interfere_after_each_entry("MOVE from 1", write, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(1)));
         let sizes = [0, 1].map(|database| {
             format_reply(&cluster.execute(0, command("ZCARD from").in_database(database)))
@@ -122,9 +124,9 @@ fn a_write_to_the_source_at_any_increment_is_not_lost() {
 fn flushing_the_target_database_at_any_increment_leaves_no_partial_value() {
     let flush = |cluster: &mut Cluster, leader: usize| {
         let batch = ["SET k v", "FLUSHDB"].map(|line| command(line).in_database(1));
-        cluster.client(leader, vec![batch.into()]);
+        cluster.spawn_client(leader, vec![batch.into()]);
     };
-    at_every_increment("COPY from to DB 1", flush, |cluster, reply| {
+    interfere_after_each_entry("COPY from to DB 1", flush, |cluster, reply| {
         assert_eq!(reply, Some(Reply::Int(1)));
         let copy = cluster.execute(0, command("ZRANGE to 0 -1").in_database(1));
         let is_flushed = copy == Reply::Array(Vec::new());
@@ -138,7 +140,7 @@ fn flushing_the_target_database_at_any_increment_leaves_no_partial_value() {
 fn only_writers_of_the_source_wait_for_a_build() {
     let cluster = cluster_with_source();
     let (leader, follower) = cluster.leader_and_follower();
-    let repeat = |command: Command| cluster.client(follower, vec![vec![command]; 100]);
+    let repeat = |command: Command| cluster.spawn_client(follower, vec![vec![command]; 100]);
     let clients = [
         command("ZINCRBY from 1 m1"),
         cluster.script(follower, "GET other; ZINCRBY from 1 m2"),
@@ -177,9 +179,9 @@ fn pruning_follows_a_rename_and_does_not_invalidate_watch() {
 #[test]
 fn builds_that_replace_their_source_are_serialised() {
     let (cluster, line) = (cluster_with_source(), "ZUNIONSTORE from 1 from WEIGHTS 2");
-    let one_build = cluster.count_entries(|| drop(cluster.query(0, line)));
-    let six_builds = cluster.count_entries(|| {
-        let start = |index| cluster.client(index, vec![vec![command(line)]]);
+    let one_build = cluster.count_applied_entries(|| drop(cluster.query(0, line)));
+    let six_builds = cluster.count_applied_entries(|| {
+        let start = |index| cluster.spawn_client(index, vec![vec![command(line)]]);
         cluster.await_replies(&[0, 1, 2, 0, 1, 2].map(start), 1);
     });
     let expected = 5 * one_build..8 * one_build;
@@ -188,12 +190,13 @@ fn builds_that_replace_their_source_are_serialised() {
 }
 
 #[test]
-fn a_transaction_with_a_new_source_and_a_random_choice_builds_once() {
+fn a_transaction_with_spop_on_a_new_source_key_builds_its_result_once() {
     let cluster = cluster_with_source();
-    let baseline = cluster.count_entries(|| drop(cluster.query(0, "ZUNIONSTORE to 1 from")));
+    let baseline =
+        cluster.count_applied_entries(|| drop(cluster.query(0, "ZUNIONSTORE to 1 from")));
     let members = expand(0..50, "m#");
     let text = format!("SADD new {members}; SPOP new; ZUNIONSTORE to 2 from new");
-    let entries = cluster.count_entries(|| drop(cluster.execute(0, request(&text))));
+    let entries = cluster.count_applied_entries(|| drop(cluster.execute(0, request(&text))));
     assert!(entries.abs_diff(baseline) < 5, "{baseline} {entries}");
 }
 
@@ -209,8 +212,8 @@ fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
         ("LREM l -898 x", 898, true),
         (&format!("SREM s {}", expand(2..2100, "#")), 1998, true),
     ] {
-        let entries =
-            cluster.count_entries(|| assert_eq!(cluster.query(0, line), Reply::Int(removed)));
+        let entries = cluster
+            .count_applied_entries(|| assert_eq!(cluster.query(0, line), Reply::Int(removed)));
         assert_eq!(entries > 1, rebuilds, "{line:.20}");
     }
     let rest = cluster.query_text(0, "LRANGE l 0 5; SMEMBERS s");
@@ -229,7 +232,7 @@ fn a_removal_sees_the_size_of_a_list_renamed_in_the_same_batch() {
         cluster.run(0, &["DEL l", &push]);
         cluster.sleep_ms(4_000);
         let requests = Vec::from_iter(texts.iter().map(|text| request(text)));
-        let entries = cluster.count_entries(|| drop(cluster.execute_batch(0, requests)));
+        let entries = cluster.count_applied_entries(|| drop(cluster.execute_batch(0, requests)));
         assert!(entries > 2, "{texts:?} took {entries} entries");
         assert_eq!(cluster.query(0, "LLEN l"), Reply::Int(900));
     }

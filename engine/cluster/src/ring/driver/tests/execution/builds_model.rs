@@ -161,7 +161,10 @@ fn check_incremental(setup: &str, lines: &[&str], read: &str) {
             assert_eq!(reply, expected, "{line:.50}");
         };
         compare(setup);
-        assert!(cluster.count_entries(|| compare(line)) > 1, "{line:.50}");
+        assert!(
+            cluster.count_applied_entries(|| compare(line)) > 1,
+            "{line:.50}"
+        );
         compare(read);
         compare("DEL k to");
         assert_eq!(cluster.count_chunked_values(0), 0);

@@ -11,7 +11,7 @@ use crate::ring::mux::PeerMessage;
 use trilith_redis::command::Author;
 
 /// A three-node cluster that captures the payloads of calls and of their results.
-struct Capture {
+struct CallCapture {
     cluster: Cluster,
     follower: usize,
     /// The leader's id, encoded.
@@ -19,7 +19,7 @@ struct Capture {
     payloads: Arc<Mutex<Vec<Bytes>>>,
 }
 
-impl Capture {
+impl CallCapture {
     fn new() -> Self {
         let cluster = Cluster::standalone(3);
         cluster.sleep_ms(500);
@@ -79,7 +79,7 @@ fn encode_script_call(text: &str, options: &[u8], is_slow: bool) -> Vec<u8> {
 
 #[test]
 fn a_script_and_its_options_keep_their_encoding() {
-    let capture = Capture::new();
+    let capture = CallCapture::new();
     let (cluster, follower) = (&capture.cluster, capture.follower);
     let consistency = Consistency {
         w: 2,
@@ -95,8 +95,8 @@ fn a_script_and_its_options_keep_their_encoding() {
 }
 
 #[test]
-fn a_request_for_code_keeps_its_encoding() {
-    let capture = Capture::new();
+fn a_script_source_request_keeps_its_encoding() {
+    let capture = CallCapture::new();
     capture.cluster.eval(capture.follower, "INCR uncached");
     let expected = [
         encode_script_call("", DEFAULT_OPTIONS, false),
@@ -110,7 +110,7 @@ fn a_request_for_code_keeps_its_encoding() {
 
 #[test]
 fn a_slow_script_keeps_its_encoding() {
-    let capture = Capture::new();
+    let capture = CallCapture::new();
     capture.cluster.eval(capture.follower, "SLOW; INCR n");
     let expected = [
         encode_script_call("SLOW; INCR n", DEFAULT_OPTIONS, false),
@@ -124,7 +124,7 @@ fn a_slow_script_keeps_its_encoding() {
 
 #[test]
 fn a_watch_and_its_transaction_keep_their_encoding() {
-    let capture = Capture::new();
+    let capture = CallCapture::new();
     let (cluster, follower) = (&capture.cluster, capture.follower);
     let future = cluster.node(follower).watch_keys(5, vec!["key".into()]);
     let watch = cluster.block_on(future).unwrap().remove(0);

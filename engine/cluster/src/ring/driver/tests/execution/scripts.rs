@@ -9,7 +9,9 @@ fn increment_concurrently(cluster: &Cluster) -> Vec<Reply> {
     for index in 0..cluster.machines.len() {
         let script = |text| cluster.script(index, text);
         for increment in [script("INCR n"), script("INCR n; SLOW"), command("INCR n")] {
-            clients.push(cluster.client(index, vec![vec![increment; 2]; REQUESTS_PER_CLIENT / 2]));
+            clients.push(
+                cluster.spawn_client(index, vec![vec![increment; 2]; REQUESTS_PER_CLIENT / 2]),
+            );
         }
     }
     cluster.await_replies(&clients, REQUESTS_PER_CLIENT);
@@ -78,7 +80,7 @@ fn a_deposed_leader_runs_no_script_on_its_old_state() {
     assert_eq!(cluster.query(follower, "SET k new"), Reply::OK);
     cluster.network.take(cluster.node(leader).id());
     assert!(cluster.node(leader).leads(0));
-    let replies = cluster.client(leader, vec![vec![cluster.script(leader, "GET k")]]);
+    let replies = cluster.spawn_client(leader, vec![vec![cluster.script(leader, "GET k")]]);
     process.resume();
     cluster.wait_until("the script has a reply", |_| !replies.lock().is_empty());
     assert_eq!(*replies.lock(), [bulk("new")]);

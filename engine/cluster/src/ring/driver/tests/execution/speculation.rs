@@ -39,7 +39,7 @@ fn a_slow_read_only_script_does_not_block_writes() {
 
     cluster.stall_reads(leader);
     let script = cluster.script(leader, "GET n; SLOW; GET {n}cold; GET n");
-    let script_replies = cluster.client(leader, vec![vec![script]]);
+    let script_replies = cluster.spawn_client(leader, vec![vec![script]]);
     cluster.sleep_ms(100);
     assert_eq!(cluster.query(leader, "INCR n"), Reply::Int(1));
     assert_eq!(*script_replies.lock(), []);
@@ -55,9 +55,9 @@ fn run_with_concurrent_write(mode: Mode, text: &str, write: &str) -> Reply {
     cluster.query(0, "SET n 012");
 
     cluster.stall_reads(0);
-    let replies = cluster.client(0, vec![vec![cluster.parse(0, text)]]);
+    let replies = cluster.spawn_client(0, vec![vec![cluster.parse(0, text)]]);
     cluster.sleep_ms(100);
-    cluster.client(0, vec![vec![command(write)]]);
+    cluster.spawn_client(0, vec![vec![command(write)]]);
     cluster.sleep_ms(100);
     assert_eq!(*replies.lock(), []);
 
@@ -86,7 +86,7 @@ fn dbsize_in_a_script_is_consistent_with_its_reads() {
 }
 
 #[test]
-fn a_single_node_does_not_split_a_read_whose_quorum_it_lacks() {
+fn a_single_node_rejects_cross_slot_reads_with_a_quorum_above_one() {
     let cluster = Cluster::new(1, MAJORITY);
     for (w, r) in [(2, 0), (0, 2)] {
         let consistency = Consistency {

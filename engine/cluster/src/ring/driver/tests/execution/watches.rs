@@ -21,7 +21,7 @@ fn exec(watch: WatchResult, line: &str) -> Command {
 }
 
 #[test]
-fn a_key_that_was_changed_and_restored_aborts_a_transaction_at_any_node() {
+fn an_aba_change_of_a_watched_key_aborts_a_transaction_on_any_node() {
     for (mode, nodes) in [
         (Mode::Cluster, 1),
         (Mode::Cluster, 4),
@@ -53,7 +53,7 @@ fn a_write_that_is_logged_and_not_yet_applied_aborts_a_transaction() {
     let (leader, _) = cluster.leader_and_follower();
     cluster.query(leader, "SET k same");
     let watch = cluster.watch(leader, "k");
-    let write_replies = cluster.client(leader, vec![vec![command("SET k same")]]);
+    let write_replies = cluster.spawn_client(leader, vec![vec![command("SET k same")]]);
     let last_index = cluster.range(leader, 0).unwrap().last;
     while cluster.range(leader, 0).unwrap().last == last_index {
         cluster.block_on(cluster.runtime.let_others_go());

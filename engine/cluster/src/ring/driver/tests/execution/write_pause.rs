@@ -12,9 +12,9 @@ fn a_write_does_not_overtake_a_script_that_waits_for_the_disk() {
 
     cluster.stall_reads(leader);
     let script = cluster.script(leader, "GET n; GET {n}cold; INCR n");
-    let script_replies = cluster.client(leader, vec![vec![script]]);
+    let script_replies = cluster.spawn_client(leader, vec![vec![script]]);
     cluster.sleep_ms(200);
-    let write_replies = cluster.client(leader, vec![vec![command("INCR n")]]);
+    let write_replies = cluster.spawn_client(leader, vec![vec![command("INCR n")]]);
     cluster.sleep_ms(200);
     assert_eq!(*script_replies.lock(), []);
 

@@ -59,7 +59,10 @@ fn values_after_pauses(mode: Mode, mutation: Option<Mutation>) -> Vec<Reply> {
     let cluster = Cluster::start_ready(mode, 3, mutation);
     let mut values = Vec::new();
     for (role, variant) in [(1, 0), (1, 1), (1, 2), (0, 0), (0, 2)] {
-        let (paused, other) = (cluster.roles()[role], cluster.roles()[2]);
+        let (paused, other) = (
+            cluster.key_leader_and_followers()[role],
+            cluster.key_leader_and_followers()[2],
+        );
         let write = cluster.late_writes(paused)[variant].clone();
         cluster.machines[paused].process.pause();
         let (connection, _) = cluster.connect(paused, write);
@@ -84,7 +87,7 @@ fn a_resumed_node_drops_the_writes_of_disconnected_clients() {
 #[test]
 fn a_node_paused_before_its_first_tick_drops_the_writes_of_disconnected_clients() {
     let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     cluster.restart(follower);
     cluster.machines[follower].process.pause();
     let (connection, _) = cluster.connect(follower, command("SET n paid"));
@@ -99,7 +102,7 @@ fn a_node_paused_before_its_first_tick_drops_the_writes_of_disconnected_clients(
 fn a_resumed_node_serves_clients_that_are_still_connected() {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
     for role in [1, 0] {
-        let paused = cluster.roles()[role];
+        let paused = cluster.key_leader_and_followers()[role];
         let writes = cluster.late_writes(paused);
         cluster.machines[paused].process.pause();
         let clients = writes.map(|write| cluster.connect(paused, write));
@@ -128,7 +131,7 @@ fn a_healthy_node_serves_a_half_closed_connection() {
 #[test]
 fn a_write_waiting_for_a_leader_is_dropped_if_its_client_disconnects() {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     cluster.isolate(follower);
     cluster.await_condition(follower, Condition::NoMajority);
     let clients = (cluster.late_writes(follower)).map(|write| cluster.connect(follower, write));
@@ -144,7 +147,7 @@ fn a_write_waiting_for_a_leader_is_dropped_if_its_client_disconnects() {
 /// Delays a follower's packets to the leader until its client has received an error and written again. Returns the value.
 fn value_after_delay(mode: Mode, variant: usize, mutation: Option<Mutation>) -> Reply {
     let cluster = Cluster::start_ready(mode, 3, mutation);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     let (from, to) = (cluster.node(follower).id(), cluster.node(leader).id());
     let delayed = Arc::<Mutex<Vec<Packet>>>::default();
     let queue = Arc::clone(&delayed);

@@ -54,7 +54,7 @@ impl Cluster {
     }
 
     /// The leader of [`KEY`] in a cluster of three, and its two followers.
-    fn roles(&self) -> [usize; 3] {
+    fn key_leader_and_followers(&self) -> [usize; 3] {
         let leader = self.leader_of(self.test_key_range());
         [leader, (leader + 1) % 3, (leader + 2) % 3]
     }
@@ -92,8 +92,8 @@ impl Cluster {
     }
 
     /// Whether a node acknowledges a write within `timeout_ms`, given that the client retries.
-    fn writes_within(&self, index: usize, timeout_ms: u64) -> bool {
-        let replies = self.client(index, vec![vec![command("SET n written")]; 10]);
+    fn acknowledges_write_within(&self, index: usize, timeout_ms: u64) -> bool {
+        let replies = self.spawn_client(index, vec![vec![command("SET n written")]; 10]);
         (0..timeout_ms / 50).any(|_| {
             self.sleep_ms(50);
             replies.lock().contains(&Reply::OK)

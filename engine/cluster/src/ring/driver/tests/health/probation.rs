@@ -5,7 +5,7 @@ use super::*;
 /// Stops the preferred leader four times. Returns the delay until it leads again each time, in whole periods of 5 s.
 fn probation_periods(mutation: Option<Mutation>, stop: impl Fn(&mut Cluster, usize)) -> [u64; 4] {
     let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [preferred, ..] = cluster.roles();
+    let [preferred, ..] = cluster.key_leader_and_followers();
     if mutation.is_some() {
         cluster.mutation = mutation;
         for index in [1, 2].map(|offset| (preferred + offset) % 3) {
@@ -46,7 +46,7 @@ fn graceful_shutdowns_cause_no_probation() {
 #[test]
 fn a_node_on_probation_takes_over_if_no_other_can() {
     let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [preferred, follower, _] = cluster.roles();
+    let [preferred, follower, _] = cluster.key_leader_and_followers();
     for _ in 0..6 {
         cluster.kill(preferred);
         cluster.sleep_ms(3_000);
@@ -55,8 +55,8 @@ fn a_node_on_probation_takes_over_if_no_other_can() {
     }
     let id = cluster.node(preferred).id();
     assert!(cluster.node(follower).view().on_probation.contains(&id));
-    let [leader, ..] = cluster.roles();
+    let [leader, ..] = cluster.key_leader_and_followers();
     cluster.kill(3 - leader - preferred);
     cluster.block_on(cluster.node(leader).step_down());
-    assert_eq!(cluster.roles()[0], preferred);
+    assert_eq!(cluster.key_leader_and_followers()[0], preferred);
 }

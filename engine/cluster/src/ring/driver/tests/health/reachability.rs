@@ -8,12 +8,12 @@ fn conditions_after_partition(
     mutation: Option<Mutation>,
 ) -> [Condition; 3] {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, mutation);
-    let roles @ [leader, follower, _] = cluster.roles();
+    let key_leader_and_followers @ [leader, follower, _] = cluster.key_leader_and_followers();
     cluster.drop_packets(&links(leader, follower));
     cluster.sleep_ms(3_000);
     assert_eq!(cluster.condition(follower), Condition::Ready);
     cluster.sleep_ms(7_000);
-    let conditions = roles.map(|index| cluster.condition(index));
+    let conditions = key_leader_and_followers.map(|index| cluster.condition(index));
     cluster.heal_network();
     cluster.await_all_ready();
     conditions
@@ -37,7 +37,7 @@ fn only_the_follower_that_is_cut_off_from_the_leader_is_not_ready() {
 fn surviving_nodes_stay_ready_during_an_election() {
     for mode in MODES {
         let mut cluster = Cluster::start_ready(mode, 3, None);
-        let [leader, survivors @ ..] = cluster.roles();
+        let [leader, survivors @ ..] = cluster.key_leader_and_followers();
         cluster.kill(leader);
         for _ in 0..200 {
             cluster.sleep_ms(50);
@@ -50,7 +50,7 @@ fn surviving_nodes_stay_ready_during_an_election() {
 #[test]
 fn an_isolated_node_is_not_ready_until_it_has_caught_up() {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     cluster.isolate(follower);
     cluster.await_condition(follower, Condition::NoMajority);
     assert_eq!(cluster.query(leader, "SET n missed"), Reply::OK);
@@ -134,7 +134,7 @@ fn a_restarted_node_becomes_ready_although_a_stalled_voter_prevents_some_electio
 #[test]
 fn a_restarted_node_is_not_ready_while_no_key_is_served() {
     let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, stalled, restarted] = cluster.roles();
+    let [leader, stalled, restarted] = cluster.key_leader_and_followers();
     let map = cluster.map(leader);
     cluster.hang_disk(stalled, When::any());
     cluster.kill(leader);

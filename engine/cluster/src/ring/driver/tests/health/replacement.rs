@@ -3,7 +3,7 @@
 use super::*;
 use crate::ring::META;
 use crate::ring::driver::{Cause, Predecessor};
-use crate::ring::lineage::Verdict;
+use crate::ring::lineage::AdmissionVerdict;
 use crate::ring::mux::PeerMessage;
 
 impl Cluster {
@@ -31,7 +31,7 @@ fn survives_replacing_all(mode: Mode, mutation: Option<Mutation>) -> bool {
     assert_eq!(cluster.query(0, "SET kept v"), Reply::OK);
     let survives = (0..3).all(|index| {
         cluster.wipe(index);
-        let is_writable = cluster.writes_within((index + 1) % 3, 8_000);
+        let is_writable = cluster.acknowledges_write_within((index + 1) % 3, 8_000);
         if is_writable {
             cluster.await_condition(index, Condition::Ready);
             assert_eq!(cluster.map(index).members.len(), 3);
@@ -61,7 +61,7 @@ fn condition_of_new_node(mutation: Option<Mutation>) -> Condition {
     cluster.propose(Proposal::Remove(dead));
     cluster.await_all_ready();
     cluster.kill(0);
-    assert!(mutation.is_some() || cluster.writes_within(1, 8_000));
+    assert!(mutation.is_some() || cluster.acknowledges_write_within(1, 8_000));
     diagnosis.condition
 }
 
@@ -95,7 +95,7 @@ fn a_new_node_is_not_ready_while_an_earlier_predecessor_is_a_voter() {
     cluster.propose(Proposal::MoveSettings(rebalancing));
     cluster.await_all_ready();
     cluster.kill(0);
-    assert!(cluster.writes_within(1, 8_000));
+    assert!(cluster.acknowledges_write_within(1, 8_000));
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn a_replaced_node_is_not_admitted_again() {
     cluster.await_all_ready();
     for node in cluster.nodes() {
         let verdict = node.verify_peer(dead, "127.0.0.1:7002", &claim);
-        assert_eq!(verdict, Verdict::Replaced);
+        assert_eq!(verdict, AdmissionVerdict::Replaced);
     }
 }
 
@@ -156,7 +156,7 @@ fn a_node_that_was_replaced_while_paused_stops() {
     cluster.sleep_ms(20_000);
     cluster.machines[3].process.resume();
     cluster.wait_until("the node is expelled", |cluster| {
-        cluster.node(3).fatal_verdict() == Some(&Verdict::Replaced)
+        cluster.node(3).fatal_verdict() == Some(&AdmissionVerdict::Replaced)
     });
     (0..3).for_each(|index| assert_eq!(cluster.condition(index), Condition::Ready));
 }
@@ -179,7 +179,10 @@ fn a_cluster_of_four_heals_and_survives_a_second_failure() {
         let survivor = (0..4)
             .find(|index| ![first, second].contains(index))
             .unwrap();
-        assert!(cluster.writes_within(survivor, 8_000), "{mode:?}");
+        assert!(
+            cluster.acknowledges_write_within(survivor, 8_000),
+            "{mode:?}"
+        );
         assert_eq!(cluster.query(survivor, "GET kept"), bulk("v"));
         // No second replacement: the last two nodes could not hold N replicas.
         cluster.sleep_ms(30_000);
@@ -209,7 +212,7 @@ fn members_after_two_failures(mutation: Option<Mutation>) -> usize {
 }
 
 #[test]
-fn no_member_is_replaced_while_a_second_one_is_missing() {
+fn no_member_is_replaced_while_a_second_one_is_unavailable() {
     assert_eq!(members_after_two_failures(None), 6);
     assert!(members_after_two_failures(Some(Mutation::ReplaceRashly)) < 6);
 }

@@ -17,14 +17,14 @@ fn survives_hung_reads(mode: Mode, mutation: Option<Mutation>) -> bool {
     cluster.store_cold_key(0);
     cluster.await_all_ready();
     cluster.sleep_ms(3_000);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     cluster.stall_reads(leader);
-    cluster.client(leader, vec![vec![command("APPEND {n}cold !")]]);
+    cluster.spawn_client(leader, vec![vec![command("APPEND {n}cold !")]]);
     cluster.sleep_ms(100);
     assert!(!cluster.machines[leader].storage.held().is_empty());
     // A plain write would be acknowledged once the follower applies it, but a script needs the leader's state.
     let script = cluster.script(follower, "SET n written");
-    let replies = cluster.client(follower, vec![vec![script]; 3]);
+    let replies = cluster.spawn_client(follower, vec![vec![script]; 3]);
     cluster.sleep_ms(10_000);
     !replies.lock().iter().all(Reply::is_error)
 }
@@ -44,11 +44,14 @@ fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
     let cases = MODES.map(|mode| triggers.clone().map(|trigger| (mode, trigger)));
     for (mode, trigger) in cases.into_iter().flatten() {
         let cluster = Cluster::start_ready(mode, 3, None);
-        let [leader, follower, _] = cluster.roles();
+        let [leader, follower, _] = cluster.key_leader_and_followers();
         cluster.hang_disk(leader, trigger);
-        cluster.client(leader, vec![vec![command("SET n first")]]);
+        cluster.spawn_client(leader, vec![vec![command("SET n first")]]);
         cluster.await_condition(leader, Condition::Stalled);
-        assert!(cluster.writes_within(follower, 4_000), "{mode:?}");
+        assert!(
+            cluster.acknowledges_write_within(follower, 4_000),
+            "{mode:?}"
+        );
         cluster.wait_until("the stalled node leads no range", |_| {
             cluster.led_range_count(leader) == 0
         });
@@ -57,16 +60,16 @@ fn a_leader_whose_disk_hangs_gives_up_all_ranges_and_recovers_by_itself() {
         cluster.release_disk(leader);
         cluster.await_all_ready();
         cluster.wait_until("the old leader leads again", |_| {
-            cluster.roles()[0] == leader
+            cluster.key_leader_and_followers()[0] == leader
         });
         assert_eq!(cluster.query(leader, "GET n"), bulk("written"));
     }
 }
 
 #[test]
-fn a_follower_whose_disk_hangs_is_not_ready_and_disturbs_no_leader() {
+fn a_follower_whose_disk_hangs_is_not_ready_and_causes_no_leader_change() {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, follower, other] = cluster.roles();
+    let [leader, follower, other] = cluster.key_leader_and_followers();
     let term = || cluster.range(leader, 0).unwrap().term;
     let before = term();
     cluster.hang_disk(follower, When::any());
@@ -85,12 +88,12 @@ fn a_follower_whose_disk_hangs_is_not_ready_and_disturbs_no_leader() {
 #[test]
 fn a_leader_keeps_leading_if_every_disk_has_stalled() {
     let cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [leader, follower, _] = cluster.roles();
+    let [leader, follower, _] = cluster.key_leader_and_followers();
     (0..3).for_each(|index| cluster.hang_disk(index, When::kind(OpKind::SettleSynced)));
     assert_eq!(cluster.query(follower, "SET n v"), Reply::OK);
     (0..3).for_each(|index| cluster.await_condition(index, Condition::Stalled));
     cluster.sleep_ms(2_000);
-    assert_eq!(cluster.roles()[0], leader);
+    assert_eq!(cluster.key_leader_and_followers()[0], leader);
     assert_eq!(cluster.query(follower, "GET n"), bulk("v"));
     (0..3).for_each(|index| cluster.release_disk(index));
     cluster.await_all_ready();
@@ -100,7 +103,7 @@ fn a_leader_keeps_leading_if_every_disk_has_stalled() {
 fn a_single_node_reports_a_stall_and_completes_its_writes_afterwards() {
     let cluster = Cluster::start_ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
-    let replies = cluster.client(0, vec![vec![command("SET n v")]]);
+    let replies = cluster.spawn_client(0, vec![vec![command("SET n v")]]);
     cluster.sleep_ms(STALL_TIMEOUT_MS - 500);
     assert_eq!(cluster.condition(0), Condition::Ready);
     cluster.sleep_ms(30_000);
@@ -115,14 +118,14 @@ fn a_single_node_reports_a_stall_and_completes_its_writes_afterwards() {
 fn slow_fsyncs_cause_no_leader_change() {
     for mode in MODES {
         let cluster = Cluster::start_ready(mode, 3, None);
-        let [leader, follower, _] = cluster.roles();
+        let [leader, follower, _] = cluster.key_leader_and_followers();
         let range = cluster.test_key_range();
         let term = || cluster.range(follower, range).unwrap().term;
         let before = term();
         cluster.hang_disk(leader, When::kind(OpKind::SettleSynced));
         // Enough to rotate the WAL several times.
         let write = command(&format!("SET n {}", "v".repeat(100 << 10)));
-        let replies = cluster.client(follower, vec![vec![write]; 6]);
+        let replies = cluster.spawn_client(follower, vec![vec![write]; 6]);
         for _ in 0..12 {
             cluster.sleep_ms(3_000);
             assert_eq!(cluster.condition(leader), Condition::Ready);
@@ -137,7 +140,7 @@ fn slow_fsyncs_cause_no_leader_change() {
 fn a_process_pause_is_not_reported_as_a_disk_stall() {
     let cluster = Cluster::start_ready(Mode::Standalone, 1, None);
     cluster.hang_disk(0, When::any());
-    cluster.client(0, vec![vec![command("SET n v")]]);
+    cluster.spawn_client(0, vec![vec![command("SET n v")]]);
     cluster.sleep_ms(500);
     cluster.machines[0].process.pause();
     cluster.sleep_ms(4 * STALL_TIMEOUT_MS);
@@ -149,7 +152,7 @@ fn a_process_pause_is_not_reported_as_a_disk_stall() {
 #[test]
 fn a_new_replica_logs_its_terms_in_order_if_the_leader_changes_while_it_is_created() {
     let mut cluster = Cluster::start_ready(Mode::Standalone, 3, None);
-    let [_, successor, _] = cluster.roles();
+    let [_, successor, _] = cluster.key_leader_and_followers();
     cluster.join();
     cluster.hang_disk(3, When::any());
     cluster.wait_until("the new node has a replica", |cluster| {

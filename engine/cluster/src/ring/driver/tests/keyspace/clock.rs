@@ -244,7 +244,7 @@ fn the_clock_for_archiving_libraries_follows_a_backward_step() {
         cluster.step_clocks([0], delta_ms);
         cluster.sleep_ms(3_000);
     }
-    let time_ms = cluster.node(0).inner.logs.clocks.data_time();
+    let time_ms = cluster.node(0).inner.logs.clocks.data_range_time();
     assert!(time_ms.abs_diff(cluster.runtime.wall_ms()) < 1_000);
 }
 
@@ -277,7 +277,7 @@ fn a_write_timestamp_does_not_lag_a_leader_clock_that_is_slightly_ahead() {
 }
 
 #[test]
-fn a_resumed_follower_does_not_keep_the_time_from_a_delayed_message() {
+fn a_resumed_follower_reports_accurate_ttls_despite_delayed_leader_timestamps() {
     let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let deadline_ms = cluster.runtime.wall_ms() + 60_000;

@@ -4,7 +4,7 @@ use crate::ring::driver::expiry::MAX_LAZY_REMOVALS;
 use crate::ring::driver::tests::*;
 
 /// Starts a standalone cluster with background expiry disabled.
-fn cluster_without_sweep(nodes: usize) -> Cluster {
+fn cluster_without_active_expiry(nodes: usize) -> Cluster {
     let cluster = match nodes {
         1 => Cluster::single_standalone_node(),
         _ => Cluster::standalone(nodes),
@@ -24,9 +24,9 @@ fn expire_most_fields(cluster: &Cluster) {
 }
 
 #[test]
-fn a_search_finds_the_live_fields_on_every_path() {
+fn reads_transactions_and_scripts_find_live_fields_among_many_expired_ones() {
     for nodes in [1, 3] {
-        let cluster = cluster_without_sweep(nodes);
+        let cluster = cluster_without_active_expiry(nodes);
         expire_most_fields(&cluster);
         for index in 0..nodes {
             let run = |text| cluster.query_text(index, text);
@@ -42,8 +42,8 @@ fn a_search_finds_the_live_fields_on_every_path() {
 
 /// Sends `slow`, then `write` from a second client, and returns the reply to `slow`.
 fn run_with_concurrent_write(cluster: &Cluster, slow: Command, write: &str) -> String {
-    let replies = cluster.client(0, vec![vec![slow]]);
-    cluster.client(0, vec![vec![request(write)]]);
+    let replies = cluster.spawn_client(0, vec![vec![slow]]);
+    cluster.spawn_client(0, vec![vec![request(write)]]);
     cluster.wait_until("the slow command has a reply", |_| {
         !replies.lock().is_empty()
     });
@@ -52,7 +52,7 @@ fn run_with_concurrent_write(cluster: &Cluster, slow: Command, write: &str) -> S
 
 #[test]
 fn writes_continue_while_a_transaction_skips_expired_fields() {
-    let cluster = cluster_without_sweep(1);
+    let cluster = cluster_without_active_expiry(1);
     expire_most_fields(&cluster);
     let reply = run_with_concurrent_write(&cluster, request("SET k v; HKEYS h"), "HSET h added 3");
     assert_eq!(reply, "[+OK [$added $plain $timed]]");
@@ -66,7 +66,7 @@ fn a_retried_scan_sees_writes_made_since_its_first_attempt() {
         ("SCANRANGE a k LIMIT 1 REV", "[$c]"),
         ("SCANRANGE a k LIMIT 1", "[$b]"),
     ] {
-        let cluster = cluster_without_sweep(1);
+        let cluster = cluster_without_active_expiry(1);
         cluster.query(0, "MSET a 1 c 1");
         for from in (0..6_000).step_by(1_000) {
             let keys = || from..from + 1_000;
@@ -82,7 +82,7 @@ fn a_retried_scan_sees_writes_made_since_its_first_attempt() {
 
 #[test]
 fn scans_omit_a_hash_whose_fields_have_all_expired() {
-    let cluster = cluster_without_sweep(1);
+    let cluster = cluster_without_active_expiry(1);
     cluster.query(0, "HSETEX small PX 5 FIELDS 1 f v");
     let pairs = expand(0..900, "# v");
     cluster.query(0, &format!("HSETEX large PX 5 FIELDS 900 {pairs}"));
@@ -101,7 +101,7 @@ fn scans_omit_a_hash_whose_fields_have_all_expired() {
 #[test]
 fn a_field_that_is_read_after_its_expiry_and_then_set_counts_as_expired() {
     for nodes in [1, 3] {
-        let cluster = cluster_without_sweep(nodes);
+        let cluster = cluster_without_active_expiry(nodes);
         for index in 0..nodes {
             cluster.execute(index, request("HSET h keep 1; HSETEX h PX 5 FIELDS 1 f v"));
             cluster.sleep_ms(100);
@@ -117,7 +117,7 @@ fn a_field_that_is_read_after_its_expiry_and_then_set_counts_as_expired() {
 
 #[test]
 fn many_reads_of_an_expired_field_log_a_bounded_number_of_removals() {
-    let cluster = cluster_without_sweep(3);
+    let cluster = cluster_without_active_expiry(3);
     let leader = cluster.leader_of(0);
     cluster.run(leader, &["HSET h keep 1", "HSETEX h PX 5 FIELDS 1 f v"]);
     cluster.sleep_ms(100);
@@ -130,8 +130,8 @@ fn many_reads_of_an_expired_field_log_a_bounded_number_of_removals() {
 }
 
 #[test]
-fn deadlines_in_the_past_count_as_in_redis() {
-    let cluster = cluster_without_sweep(1);
+fn past_deadlines_update_expiry_stats_as_in_redis() {
+    let cluster = cluster_without_active_expiry(1);
     let writes = [
         "SET a v PXAT 1",
         "SET a v PXAT 1 XX",

@@ -8,7 +8,7 @@ use crate::ring::driver::{DataLimit, EvictionPolicy};
 const LIMIT_BYTES: u64 = 100_000;
 
 impl Cluster {
-    fn limit_data(&self, bytes: u64, policy: EvictionPolicy) {
+    fn set_data_limit(&self, bytes: u64, policy: EvictionPolicy) {
         self.nodes()
             .for_each(|node| node.set_data_limit(DataLimit { bytes, policy }));
         self.sleep_ms(200);
@@ -41,7 +41,7 @@ impl Cluster {
 fn the_incrementally_tracked_size_matches_a_full_measurement() {
     let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.use_tiny_limits();
-    cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
+    cluster.set_data_limit(u64::MAX, EvictionPolicy::NoEviction);
     for line in [
         "MSET a 1 b 2 c 3",
         "EXPIRE a 999",
@@ -57,8 +57,8 @@ fn the_incrementally_tracked_size_matches_a_full_measurement() {
         assert!(!cluster.execute(0, request(line)).is_error(), "{line}");
         cluster.sleep_ms(2_000);
         let tracked = cluster.node(0).data_bytes();
-        cluster.limit_data(0, EvictionPolicy::NoEviction);
-        cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
+        cluster.set_data_limit(0, EvictionPolicy::NoEviction);
+        cluster.set_data_limit(u64::MAX, EvictionPolicy::NoEviction);
         let measured = cluster.node(0).data_bytes();
         assert!(tracked > 0 && tracked == measured, "{line:.30}");
     }
@@ -72,9 +72,9 @@ fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
         let cluster = Cluster::single_node(MAJORITY, 1);
         cluster.run_each(0..300, "SET plain# $");
         cluster.run_each(1000..2500, "SET volatile# $ EX #");
-        cluster.limit_data(0, *policy);
+        cluster.set_data_limit(0, *policy);
         assert_eq!(cluster.query(0, "DBSIZE"), Reply::Int(1800));
-        cluster.limit_data(LIMIT_BYTES, *policy);
+        cluster.set_data_limit(LIMIT_BYTES, *policy);
         cluster.assert_at_limit(LIMIT_BYTES);
         let commands = cluster.node(0).store().commands();
         assert_eq!(commands.keys() + commands.evicted_keys(), 1800);
@@ -94,7 +94,7 @@ fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
     let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..1000, "SET # $");
     for policy in [EvictionPolicy::VolatileLru, EvictionPolicy::NoEviction] {
-        cluster.limit_data(LIMIT_BYTES, policy);
+        cluster.set_data_limit(LIMIT_BYTES, policy);
         assert!(cluster.node(0).is_full() && cluster.count_existing(0..1000, "#") == 1000);
     }
     cluster.run_each(0..500, "DEL #");
@@ -102,13 +102,13 @@ fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
 }
 
 #[test]
-fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
+fn lru_keeps_hot_keys_whether_or_not_the_data_fits_in_memory() {
     for (limit, new_keys, units) in [(LIMIT_BYTES, 50, 1), (2 << 20, 1000, 1), (3 << 20, 30, 50)] {
         let value = "$".repeat(units);
         let mut cluster = Cluster::single_standalone_node();
         cluster.memory_bytes = 2 << 20;
         cluster.restart(0);
-        cluster.limit_data(limit, EvictionPolicy::AllKeysLru);
+        cluster.set_data_limit(limit, EvictionPolicy::AllKeysLru);
         cluster.run_each(0..100, &format!("SET hot# {value}"));
         for iteration in 0..50 {
             cluster.run_each(0..100, "GET hot#");
@@ -124,18 +124,18 @@ fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
 
 /// Starts a node whose limit fits about 1,500 values of `units` × 100 bytes, all in memory if they are short. Also
 /// returns the `SET` template for such values.
-fn cache_of_1500(policy: EvictionPolicy, units: usize) -> (Cluster, String) {
+fn cluster_limited_to_1500_values(policy: EvictionPolicy, units: usize) -> (Cluster, String) {
     let mut cluster = Cluster::single_standalone_node();
     cluster.memory_bytes = 8 << 20;
     cluster.restart(0);
-    cluster.limit_data(1500 * (100 * units as u64 + 25), policy);
+    cluster.set_data_limit(1500 * (100 * units as u64 + 25), policy);
     (cluster, format!("SET key# {}", "$".repeat(units)))
 }
 
 #[test]
 fn keys_read_once_outlast_older_unread_keys() {
     for units in [1, 45] {
-        let (cluster, set) = cache_of_1500(EvictionPolicy::AllKeysLru, units);
+        let (cluster, set) = cluster_limited_to_1500_values(EvictionPolicy::AllKeysLru, units);
         cluster.run_each(0..1400, &set);
         cluster.run_each(0..140, "GET key#0");
         cluster.run_each(1..140, "GET key#");
@@ -156,7 +156,7 @@ fn only_lfu_keeps_popular_keys_through_a_flood_of_new_ones() {
         (EvictionPolicy::AllKeysLfu, 100),
         (EvictionPolicy::AllKeysLru, 0),
     ] {
-        let (cluster, set) = cache_of_1500(policy, 1);
+        let (cluster, set) = cluster_limited_to_1500_values(policy, 1);
         cluster.run_each(0..1400, &set);
         (0..10).for_each(|_| drop(cluster.run_each(0..100, "GET key#")));
         for first in (2000..6000).step_by(100) {
@@ -169,12 +169,12 @@ fn only_lfu_keeps_popular_keys_through_a_flood_of_new_ones() {
 }
 
 #[test]
-fn a_few_large_keys_are_not_evicted_as_if_they_were_small() {
+fn eviction_does_not_overshoot_with_a_few_large_keys_among_small_ones() {
     let cluster = Cluster::single_standalone_node();
     let push = format!("RPUSH large# {}", "$ ".repeat(100).trim_end());
     cluster.run_each(0..100, &push);
     cluster.run_each(0..5000, "SET small# v");
-    cluster.limit_data(1_100_000, EvictionPolicy::AllKeysRandom);
+    cluster.set_data_limit(1_100_000, EvictionPolicy::AllKeysRandom);
     cluster.assert_at_limit(1_100_000);
 }
 
@@ -182,7 +182,7 @@ fn a_few_large_keys_are_not_evicted_as_if_they_were_small() {
 fn leaders_share_the_evictions_and_replicas_agree() {
     let cluster = Cluster::new(3, MAJORITY);
     cluster.run_each(0..2500, "SET # $");
-    cluster.limit_data(LIMIT_BYTES, EvictionPolicy::AllKeysRandom);
+    cluster.set_data_limit(LIMIT_BYTES, EvictionPolicy::AllKeysRandom);
     cluster.assert_at_limit(LIMIT_BYTES);
     let mut bytes_by_leader = [0; 3];
     for range in 0..256 {
@@ -204,7 +204,7 @@ fn large_keys_in_many_ranges_are_evicted_one_by_one() {
     let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..50, &format!("SET large# {} EX 999", "$".repeat(200)));
     cluster.run_each(0..2000, "SET small# v EX 9999");
-    cluster.limit_data(1_050_000, EvictionPolicy::VolatileTtl);
+    cluster.set_data_limit(1_050_000, EvictionPolicy::VolatileTtl);
     cluster.assert_at_limit(1_050_000);
 }
 
@@ -212,7 +212,7 @@ fn large_keys_in_many_ranges_are_evicted_one_by_one() {
 fn a_single_volatile_key_does_not_make_a_full_node_accept_writes() {
     let cluster = Cluster::single_node(MAJORITY, 1);
     cluster.run_each(0..1000, "SET # $");
-    cluster.limit_data(LIMIT_BYTES, EvictionPolicy::VolatileLru);
+    cluster.set_data_limit(LIMIT_BYTES, EvictionPolicy::VolatileLru);
     cluster.query(0, "EXPIRE 1 999");
     assert!(cluster.node(0).is_full());
 }

@@ -3,7 +3,7 @@
 use crate::ring::driver::tests::*;
 
 #[test]
-fn the_type_and_the_layout_of_a_key_are_explained() {
+fn explain_reports_the_type_and_layout_of_a_key() {
     let cluster = Cluster::single_node((1, 1, 1), 1);
     let large = format!("RPUSH large{}", " element".repeat(1_000));
     cluster.run(0, &["SET text v", "HSET small f v", &large, "MOVE large 2"]);

@@ -180,7 +180,7 @@ fn small_replies_of_a_transaction_may_add_up_to_more_than_its_quota() {
 }
 
 #[test]
-fn a_pop_succeeds_after_the_writes_before_it_have_made_it_large() {
+fn a_large_pop_succeeds_after_pushes_in_the_same_pipeline() {
     let cluster = Cluster::new(1, (1, 1, 1));
     let push = command(&format!("RPUSH l {}", expand(0..10, &"v".repeat(100_000))));
     let mut batch = vec![push; 40];

@@ -46,7 +46,7 @@ fn a_scan_keeps_its_position_while_others_scan() {
 }
 
 #[test]
-fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
+fn a_scan_terminates_and_skips_no_key_if_its_cached_cursors_are_evicted() {
     // The first range takes several pages in hash order.
     let padding = "x".repeat(20_000);
     let long = (0..200).map(|number| format!("{{a}}{padding}{number}"));

@@ -66,11 +66,11 @@ fn a_follower_that_catches_up_wakes_its_client_before_the_leader_has_applied_the
     // The leader logs and commits, but applies nothing while it waits for a key on disk.
     cluster.stall_reads(leader);
     let writes = vec![command("APPEND key500 x"), command("RPUSH k job")];
-    cluster.client(leader, vec![writes]);
+    cluster.spawn_client(leader, vec![writes]);
     for _ in 0..40 {
         cluster.sleep_ms(1);
         let set = command(&format!("SET filler {}", "x".repeat(50_000)));
-        cluster.client(leader, vec![vec![set]]);
+        cluster.spawn_client(leader, vec![vec![set]]);
     }
     queues.lock().insert(id, Vec::new());
     cluster.sleep_ms(300);

@@ -9,8 +9,9 @@ const REQUESTS_PER_CLIENT: usize = 60;
 
 /// Starts two clients that increment `n` through one node: one pipelines commands, the other scripts.
 fn start_clients(cluster: &Cluster, index: usize) -> [Replies; 2] {
-    [command("INCR n"), cluster.script(index, "INCR n")]
-        .map(|increment| cluster.client(index, vec![vec![increment; 3]; REQUESTS_PER_CLIENT / 3]))
+    [command("INCR n"), cluster.script(index, "INCR n")].map(|increment| {
+        cluster.spawn_client(index, vec![vec![increment; 3]; REQUESTS_PER_CLIENT / 3])
+    })
 }
 
 /// Whether every increment was acknowledged in its client's order, and took effect exactly once.
@@ -77,7 +78,7 @@ fn requests_do_not_time_out_while_their_own_node_is_paused() {
         let index = if is_leader { leader } else { follower };
         let clients = start_clients(&cluster, index);
         let gets = vec![vec![command("GET absent")]; REQUESTS_PER_CLIENT];
-        let reads = cluster.client(index, gets);
+        let reads = cluster.spawn_client(index, gets);
         cluster.sleep_ms(delay_ms);
         cluster.machines[index].process.pause();
         // Drop the packets in flight: a request that succeeds on its first attempt never checks its deadline.
@@ -121,7 +122,7 @@ fn a_pipeline_of_reads_and_writes_at_a_follower_is_one_request_and_keeps_its_ord
     for delay_ms in (3..12).chain([100]) {
         let (leader, follower) = cluster.leader_and_follower();
         let appends = cluster.node(leader).stats().appends;
-        let replies = cluster.client(follower, (0..5).map(|_| pipeline()).collect());
+        let replies = cluster.spawn_client(follower, (0..5).map(|_| pipeline()).collect());
         cluster.sleep_ms(delay_ms);
         // Scrubs and the cluster map account for a few of the appends.
         assert!(cluster.node(leader).stats().appends - appends < 10);

@@ -64,7 +64,7 @@ fn a_leader_steps_down_if_a_large_part_of_a_snapshot_never_arrives() {
 }
 
 /// Starts a cluster and replicates a large write. Returns the cluster, the leader and a follower.
-fn after_a_large_write() -> (Cluster, usize, usize) {
+fn cluster_after_large_write() -> (Cluster, usize, usize) {
     let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
     let set = format!("SET large {}", "x".repeat(16 << 20));
@@ -78,7 +78,7 @@ fn term(cluster: &Cluster, node: usize) -> u64 {
 
 #[test]
 fn followers_wait_longer_for_a_leader_that_is_busy_with_a_large_write() {
-    let (cluster, leader, follower) = after_a_large_write();
+    let (cluster, leader, follower) = cluster_after_large_write();
     let before = term(&cluster, follower);
     cluster.machines[leader].process.pause();
     cluster.sleep_ms(1_500);
@@ -89,7 +89,7 @@ fn followers_wait_longer_for_a_leader_that_is_busy_with_a_large_write() {
 
 #[test]
 fn a_leader_that_hangs_after_a_large_write_gets_no_timeout_extension() {
-    let (cluster, leader, follower) = after_a_large_write();
+    let (cluster, leader, follower) = cluster_after_large_write();
     let before = term(&cluster, follower);
     cluster.sleep_ms(800);
     cluster.machines[leader].process.pause();
@@ -111,7 +111,7 @@ fn a_leader_that_hangs_before_a_large_write_gets_no_timeout_extension() {
 
 #[test]
 fn a_large_write_does_not_delay_the_failover_from_a_dead_process() {
-    let (mut cluster, leader, follower) = after_a_large_write();
+    let (mut cluster, leader, follower) = cluster_after_large_write();
     let before = term(&cluster, follower);
     cluster.kill(leader);
     cluster.sleep_ms(1_200);
@@ -120,7 +120,7 @@ fn a_large_write_does_not_delay_the_failover_from_a_dead_process() {
 
 #[test]
 fn a_leader_waits_longer_for_its_only_follower_until_the_timeout_extension_expires() {
-    let (mut cluster, leader, follower) = after_a_large_write();
+    let (mut cluster, leader, follower) = cluster_after_large_write();
     cluster.kill(3 - leader - follower);
     for keeps_leading in [true, false] {
         cluster.machines[follower].process.pause();

@@ -30,7 +30,7 @@ fn a_write_does_not_wait_for_a_leader_that_hangs_after_its_handover() {
         cluster.sleep_ms(delay_ms);
         process.pause();
         let others = (0..3).filter(|&index| index != old_leader);
-        let write = |index| cluster.client(index, vec![vec![command("INCR n")]]);
+        let write = |index| cluster.spawn_client(index, vec![vec![command("INCR n")]]);
         let clients: Vec<_> = others.map(write).collect();
         cluster.sleep_ms(2_000);
         for replies in clients {
@@ -57,7 +57,7 @@ fn stepping_down_waits_for_the_reply_to_a_slow_forwarded_write() {
     let successor = cluster.leader_of(0);
     assert_ne!(successor, old_leader);
     cluster.machines[successor].process.pause();
-    let replies = cluster.client(old_leader, vec![vec![command("SET k v")]]);
+    let replies = cluster.spawn_client(old_leader, vec![vec![command("SET k v")]]);
     cluster.sleep_ms(250);
     assert!(replies.lock().is_empty());
     cluster.machines[successor].process.resume();

@@ -94,7 +94,7 @@ fn a_scan_that_alternates_between_nodes_returns_each_key_once() {
 }
 
 #[test]
-fn in_cluster_mode_a_scan_stays_with_the_keys_of_its_first_node() {
+fn in_cluster_mode_a_scan_returns_only_the_keys_of_the_node_that_started_it() {
     let cluster = Cluster::new(3, MAJORITY);
     fill(&cluster, &numbered_keys(200));
     let direct = scan_round_robin(&cluster, &[1], "0".into());

@@ -87,7 +87,8 @@ impl StalledPipeline {
                 }
             }
         });
-        let replies = cluster.client(learner, vec![vec![command("INCR n"), command("GET n")]]);
+        let replies =
+            cluster.spawn_client(learner, vec![vec![command("INCR n"), command("GET n")]]);
         cluster.sleep_ms(100);
         assert_eq!((responses.load(Relaxed), replies.lock().len()), (1, 0));
         Self {

@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     /// Writes several memtables' worth to one range in one batch, and returns the last reply.
-    fn flood(&self, via: usize, key: &str) -> Reply {
+    fn overflow_memtables(&self, via: usize, key: &str) -> Reply {
         let lines = (0..800).map(|n| format!("SETRANGE {{{key}}}{n} 3000 x"));
         self.run(via, &Vec::from_iter(lines)).pop().unwrap()
     }
@@ -91,7 +91,7 @@ fn write_all(cluster: &Cluster, via: usize, value: &str) {
     }
 }
 
-fn read_all(cluster: &Cluster, via: usize, value: &str) {
+fn assert_all_values(cluster: &Cluster, via: usize, value: &str) {
     for n in 0..KEYS {
         let reply = cluster.query(via, &format!("GET key{n}"));
         assert_eq!(reply, bulk(&format!("{value}{n}")), "key{n} at {via}");
@@ -117,9 +117,9 @@ fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
         cluster.runtime.monotonic() - before < Duration::from_secs(1),
         "writes should be rejected immediately"
     );
-    read_all(&cluster, 0, "a");
+    assert_all_values(&cluster, 0, "a");
     cluster.sleep_ms(60_000);
-    read_all(&cluster, 0, "a");
+    assert_all_values(&cluster, 0, "a");
     assert!(cluster.node(0).failure().is_none());
     cluster.free_disk_space(0);
     cluster.await_writable();
@@ -132,7 +132,7 @@ fn a_single_node_with_a_full_disk_rejects_writes_and_serves_reads() {
     cluster.wait_until("the node serves its data after the restart", |cluster| {
         cluster.query(0, "GET key0") == bulk("c0")
     });
-    read_all(&cluster, 0, "c");
+    assert_all_values(&cluster, 0, "c");
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_single_node_recovers_from_a_failed_fsync() {
     cluster.machines[0].storage.set_plan(plan);
     cluster.sleep_ms(5_000);
     write_all(&cluster, 0, "b");
-    read_all(&cluster, 0, "b");
+    assert_all_values(&cluster, 0, "b");
     assert!(cluster.node(0).transient_error().is_none() && cluster.node(0).failure().is_none());
 }
 
@@ -164,7 +164,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
     for writer in 0..3 {
         write_all(&cluster, writer, &format!("b{writer}"));
         for reader in 0..3 {
-            read_all(&cluster, reader, &format!("b{writer}"));
+            assert_all_values(&cluster, reader, &format!("b{writer}"));
         }
     }
     let follower = cluster.range(1, range_of_key("key0")).unwrap();
@@ -184,7 +184,7 @@ fn a_node_with_a_full_disk_gives_up_leadership_and_recovers_automatically() {
     });
     write_all(&cluster, 1, "c");
     for via in 0..3 {
-        read_all(&cluster, via, "c");
+        assert_all_values(&cluster, via, "c");
     }
     assert!(cluster.nodes().all(|node| node.failure().is_none()));
 }
@@ -205,18 +205,18 @@ fn reads_continue_when_all_disks_are_full() {
             assert!(error.starts_with("READONLY"), "{error}");
             assert!(error.contains("nothing was written"), "{error}");
         }
-        read_all(&cluster, via, "a");
+        assert_all_values(&cluster, via, "a");
     }
     cluster.sleep_ms(30_000);
     for via in 0..3 {
-        read_all(&cluster, via, "a");
+        assert_all_values(&cluster, via, "a");
         cluster.free_disk_space(via);
     }
     cluster.wait_until("writes are accepted again", |cluster| {
         (0..KEYS).all(|n| cluster.query(0, &format!("SET key{n} c{n}")) == Reply::OK)
     });
     for via in 0..3 {
-        read_all(&cluster, via, "c");
+        assert_all_values(&cluster, via, "c");
     }
     cluster.await_convergence(3);
 }
@@ -242,7 +242,7 @@ fn writes_are_rejected_when_two_of_three_disks_are_full() {
     cluster.free_disk_space(1);
     cluster.await_convergence(3);
     for via in 0..3 {
-        read_all(&cluster, via, "c");
+        assert_all_values(&cluster, via, "c");
     }
 }
 
@@ -307,14 +307,14 @@ fn a_write_stalled_on_failing_flushes_blocks_no_other_request() {
     write_all(&cluster, 0, "a");
     cluster.sleep_ms(200);
     cluster.fill_disk_except_wal(0);
-    let last = cluster.flood(0, "key0");
+    let last = cluster.overflow_memtables(0, "key0");
     let is_unknown = matches!(&last, Reply::Error(text) if text.starts_with("UNKNOWN"));
     assert!(is_unknown, "{last:?}");
     cluster.assert_reads_and_rejects_writes();
     cluster.machines[0].storage.set_plan(Plan::new());
     cluster.await_writable();
     assert_eq!(cluster.query(0, "STRLEN {key0}799"), Reply::Int(3001));
-    read_all(&cluster, 0, "a");
+    assert_all_values(&cluster, 0, "a");
 }
 
 #[test]
@@ -341,7 +341,10 @@ fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
         cluster.node(follower).transient_error().is_none()
     });
     cluster.fill_disk_except_wal(follower);
-    assert_eq!(cluster.flood(leader, "queue"), Reply::Int(3001));
+    assert_eq!(
+        cluster.overflow_memtables(leader, "queue"),
+        Reply::Int(3001)
+    );
     cluster.sleep_ms(200);
     let before = cluster.runtime.monotonic();
     let len = cluster.query(follower, "STRLEN {queue}799");

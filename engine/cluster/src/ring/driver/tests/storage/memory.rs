@@ -45,7 +45,7 @@ fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
 }
 
 #[test]
-fn the_smallest_member_sets_the_quota_of_writes() {
+fn the_smallest_member_memory_budget_sets_the_write_quota() {
     let mut cluster = Cluster::new(3, MAJORITY);
     cluster.memory_bytes = 128 << 20;
     cluster.restart(0);

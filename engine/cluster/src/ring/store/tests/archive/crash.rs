@@ -197,10 +197,10 @@ fn run(storage: &FaultyStorage, sync: Sync, history: &RefCell<History>) -> Resul
 
 /// Checks that the archive's files alone yield a state that the store had shortly before the crash.
 fn check_files(storage: &FaultyStorage, history: &History, loses_power: bool, is_torn: bool) {
-    let archive = files::read_torn(storage);
+    let archive = files::read_allowing_torn_tail(storage);
     let position_of = |model: &Model| history.states.iter().rposition(|state| state == model);
     if let Some(saved) = history.saved {
-        let position = position_of(&files::dump(storage));
+        let position = position_of(&files::read_dump_rdb(storage));
         assert!(position >= Some(saved), "the snapshot is stale");
     }
     if !history.has_base {
@@ -250,8 +250,8 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
     process.runtime.kill_all();
 }
 
-fn check_modes(storage: &FaultyStorage, sync: Sync, history: &History, rng: &mut Random) {
-    for mode in modes_to_check(rng) {
+fn check_crash_modes(storage: &FaultyStorage, sync: Sync, history: &History, rng: &mut Random) {
+    for mode in crash_modes_to_check(rng) {
         eprintln!("{mode:?}, {sync:?}");
         let survivor = storage.restart(mode);
         check(&survivor, sync, history, mode.loses_power(), mode.is_torn());
@@ -276,7 +276,7 @@ fn check_crash_points(sync: Sync, latency_seed: Option<u64>, stride: usize) {
         let history = History::new();
         let _crashed = run(&storage, sync, &history);
         eprintln!("{point:?} of {}, {latency_seed:?}", baseline.operations());
-        check_modes(&storage, sync, &history.into_inner(), &mut rng);
+        check_crash_modes(&storage, sync, &history.into_inner(), &mut rng);
     }
 }
 

@@ -14,7 +14,7 @@ pub(super) fn is_incr_file_op(op: &Op) -> bool {
     (op.objects.iter()).any(|object| object.to_string().ends_with(".incr.aof"))
 }
 
-pub(super) fn touches(name: &'static str) -> impl Fn(&Op) -> bool {
+pub(super) fn is_op_on_file(name: &'static str) -> impl Fn(&Op) -> bool {
     move |op| (op.objects.iter()).any(|object| object.to_string().contains(name))
 }
 
@@ -217,11 +217,13 @@ fn a_failed_snapshot_keeps_the_previous_one() {
     store.save().unwrap().unwrap();
     let before = store.model.clone();
     store.set(0, 2, b"v");
-    store.set_plan(Plan::new().always(When::any().matching(touches("dump.rdb")), Fault::Full));
+    store
+        .set_plan(Plan::new().always(When::any().matching(is_op_on_file("dump.rdb")), Fault::Full));
     assert_eq!(store.save().unwrap().unwrap_err().kind(), ErrorKind::Full);
     assert!(store.stats().rdb.saves.error.is_some());
     assert_eq!(store.stats().rdb.changes, 1);
-    let saved = || files::dump(&store.process.storage.after_crash(CrashMode::ProcessKilled));
+    let saved =
+        || files::read_dump_rdb(&store.process.storage.after_crash(CrashMode::ProcessKilled));
     assert_eq!(saved(), before);
     store.set_plan(Plan::new());
     // The snapshot is retried automatically.
@@ -267,7 +269,7 @@ fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
             recovered,
         };
         process.create_replicas(&RANGES, &single_voter()).unwrap();
-        let mut store = ArchivedStore::unwritten(process);
+        let mut store = ArchivedStore::from_empty(process);
         store.set(0, 1, b"v");
         runtime.clone().spawn(Work::Ring, async move {
             runtime.sleep(Duration::from_secs(1)).await;

@@ -19,7 +19,7 @@ pub struct AofContents {
     /// The commands of the incremental files.
     pub commands: Vec<Vec<Vec<u8>>>,
     /// The timestamp annotations, in seconds and in file order.
-    pub times: Vec<u64>,
+    pub timestamps_s: Vec<u64>,
     pub has_gap: bool,
     /// Whether the manifest is missing.
     pub is_missing: bool,
@@ -32,7 +32,7 @@ pub fn read(storage: &FaultyStorage) -> AofContents {
 }
 
 /// Reads the current AOF, whose last file may end in a torn or corrupt tail.
-pub fn read_torn(storage: &FaultyStorage) -> AofContents {
+pub fn read_allowing_torn_tail(storage: &FaultyStorage) -> AofContents {
     read_files(storage, true)
 }
 
@@ -60,8 +60,8 @@ fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> AofContents {
     contents
 }
 
-/// Reads the keys of `dump.rdb`.
-pub fn dump(storage: &FaultyStorage) -> Model {
+/// Reads the keys of `read_dump_rdb.rdb`.
+pub fn read_dump_rdb(storage: &FaultyStorage) -> Model {
     snapshot(storage, &Object::Archive("dump.rdb".into()))
 }
 
@@ -103,7 +103,7 @@ impl AofContents {
                     self.run(args);
                 }
                 Item::Annotation { kind, .. } => match kind {
-                    AnnotationKind::Timestamp(second) => self.times.push(second),
+                    AnnotationKind::Timestamp(second) => self.timestamps_s.push(second),
                     AnnotationKind::Gap(_) => self.has_gap = true,
                     _ => {}
                 },

@@ -26,7 +26,7 @@ fn a_destroyed_range_leaves_a_gap_until_the_aof_is_rewritten() {
 }
 
 #[test]
-fn the_rewrite_for_a_second_gap_waits_longer_the_larger_the_base() {
+fn rewrite_backoff_after_a_second_gap_grows_with_the_base_size() {
     for (mebibytes, delay_s) in [(0, 2.0), (8, 8.0)] {
         let mut store = ArchivedStore::new();
         let mut rng = Random::new(1);

@@ -45,10 +45,10 @@ fn timestamps_are_monotonic_and_follow_the_entries() {
         store.sleep(Duration::from_millis(700));
     }
     store.await_sync();
-    let times = store.files().times;
-    assert!(times.is_sorted_by(|a, b| a <= b), "{times:?}");
-    assert!(times.len() >= 7, "{times:?}");
-    assert!(*times.last().unwrap() * 1000 <= store.process.runtime.wall_ms());
+    let timestamps_s = store.files().timestamps_s;
+    assert!(timestamps_s.is_sorted_by(|a, b| a <= b), "{timestamps_s:?}");
+    assert!(timestamps_s.len() >= 7, "{timestamps_s:?}");
+    assert!(*timestamps_s.last().unwrap() * 1000 <= store.process.runtime.wall_ms());
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_base_after_a_backward_clock_step_is_not_older_than_earlier_files() {
     store.check();
     let files = store.files();
     assert!(files.manifest.base.unwrap().time >= Some(newest_s));
-    assert!(files.times.iter().all(|&time_s| time_s >= newest_s));
+    assert!(files.timestamps_s.iter().all(|&time_s| time_s >= newest_s));
 }
 
 #[test]
@@ -316,11 +316,11 @@ fn a_snapshot_is_a_point_in_time_view() {
     store.sleep(Duration::from_millis(1));
     store.set(0, 3, b"later");
     store.wait_until(|stats| stats.rdb.saves.successes == 1);
-    let saved = files::dump(&store.process.storage);
+    let saved = files::read_dump_rdb(&store.process.storage);
     assert!(saved == model || saved == store.model);
     store.wait_until(|stats| stats.aof.rewrites.successes == 2);
     store.save().unwrap().unwrap();
-    assert_eq!(files::dump(&store.process.storage), store.model);
+    assert_eq!(files::read_dump_rdb(&store.process.storage), store.model);
     assert_eq!(store.stats().rdb.changes, 0);
 }
 
@@ -335,7 +335,7 @@ fn a_requested_snapshot_waits_for_a_running_rewrite() {
     assert_eq!(store.archiver().rewrite_aof(), Ok(JobStart::Now));
     store.save().unwrap().unwrap();
     assert_eq!(store.stats().aof.rewrites.successes, 2);
-    assert_eq!(files::dump(&store.process.storage), store.model);
+    assert_eq!(files::read_dump_rdb(&store.process.storage), store.model);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn an_aof_enabled_later_starts_with_the_existing_data() {
     let mut aof_disabled = archive_options(Sync::EverySecond);
     aof_disabled.archive.aof = false;
     let process = Process::bootstrap_with(&RANGES, &single_voter(), aof_disabled.clone());
-    let mut store = ArchivedStore::unwritten(process);
+    let mut store = ArchivedStore::from_empty(process);
     store.set_many(20, b"v");
     store.process.flush();
     store.set(0, 100, b"in the log");

@@ -50,13 +50,13 @@ impl ArchivedStore {
     }
 
     fn with_options(options: Options) -> Self {
-        let store = Self::unwritten(Process::bootstrap_with(&RANGES, &single_voter(), options));
+        let store = Self::from_empty(Process::bootstrap_with(&RANGES, &single_voter(), options));
         store.wait_until(|stats| stats.aof.base_bytes > 0);
         store
     }
 
     /// Wraps a store to which nothing has been written.
-    fn unwritten(process: Process) -> Self {
+    fn from_empty(process: Process) -> Self {
         Self {
             process,
             model: Model::default(),

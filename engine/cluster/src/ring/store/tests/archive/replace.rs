@@ -3,7 +3,7 @@
 use futures_lite::future::zip;
 use trilith_store::Work;
 
-use super::super::replace::{snapshot_head, snapshot_parts, stage_snapshot};
+use super::super::replace::{snapshot_header, snapshot_parts, stage_snapshot};
 use super::lists::{LoadedKeyspace, parse_command};
 use super::*;
 
@@ -30,7 +30,7 @@ fn a_rewrite_during_an_install_does_not_mix_the_two_states() {
         // The gap may already have triggered a rewrite.
         let _ = store.archiver().rewrite_aof();
     };
-    let head = snapshot_head(5, LogId { term: 8, index: 50 });
+    let head = snapshot_header(5, LogId { term: 8, index: 50 });
     let install = store.install_snapshot(RANGES[0], &head, state(9, None));
     let (installed, _) = process.block_on(zip(install, zip(rewrite, resume)));
     installed.unwrap();

@@ -56,7 +56,7 @@ fn a_snapshot_is_written_at_the_first_save_point_reached() {
 }
 
 #[test]
-fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
+fn recovery_is_complete_despite_a_snapshot_with_a_future_timestamp() {
     for restarts in [false, true] {
         let mut store = ArchivedStore::new();
         store.process.runtime.step_wall_clock(3_600_000);

@@ -1,7 +1,9 @@
 //! Operations on the archive that hang: the store continues, the gap is recorded, and a new base file closes it.
 
-use super::super::replace::{snapshot_head, snapshot_parts, stage_snapshot};
-use super::failures::{check_recovered, ends_with_gap, is_archive_op, is_incr_file_op, touches};
+use super::super::replace::{snapshot_header, snapshot_parts, stage_snapshot};
+use super::failures::{
+    check_recovered, ends_with_gap, is_archive_op, is_incr_file_op, is_op_on_file,
+};
 use super::*;
 use crate::restore::{AofDir, ScanDepth};
 use trilith_redis::archive::aof::names;
@@ -53,7 +55,7 @@ impl ArchivedStore {
     }
 
     /// Writes more than the AOF buffer can hold, and flushes. Returns the elapsed time.
-    fn fill(&mut self) -> Duration {
+    fn overflow_aof_buffer(&mut self) -> Duration {
         let start = self.now();
         for n in 0..40 {
             self.set(n as usize % 3, n, &[n as u8; 16 << 10]);
@@ -63,7 +65,7 @@ impl ArchivedStore {
     }
 
     /// Whether a restore accepts each of these seconds.
-    fn covers<const N: usize>(&self, seconds: [u64; N]) -> [bool; N] {
+    fn can_restore_to<const N: usize>(&self, seconds: [u64; N]) -> [bool; N] {
         let storage = self.process.storage.after_crash(CrashMode::ProcessKilled);
         let process = &self.process;
         let log = process.block_on(AofDir::open(storage, names::manifest()));
@@ -88,10 +90,10 @@ fn writes_continue_during_a_stall_and_a_new_base_closes_the_gap() {
         store.set(1, 50, b"first");
         store.sleep(Duration::from_secs(2));
         let missing_s = store.now_s();
-        let elapsed = store.fill();
+        let elapsed = store.overflow_aof_buffer();
         assert!((TIMEOUT / 2..TIMEOUT).contains(&elapsed), "{elapsed:?}");
         store.sleep(Duration::from_secs(600));
-        assert!(store.fill() < Duration::from_secs(1));
+        assert!(store.overflow_aof_buffer() < Duration::from_secs(1));
         let stats = store.stats();
         assert!(stats.is_stalled && stats.aof.write_error.is_some());
         assert!((first_s..=missing_s).contains(&stats.aof.gap_s.unwrap()));
@@ -102,7 +104,10 @@ fn writes_continue_during_a_stall_and_a_new_base_closes_the_gap() {
         assert!(!stats.is_stalled && stats.aof.gap_s.is_none(), "{stats:?}");
         check_recovered(&store);
         assert!(ends_with_gap(&store.process.storage, &last));
-        assert_eq!(store.covers([first_s - 1, missing_s]), [true, false]);
+        assert_eq!(
+            store.can_restore_to([first_s - 1, missing_s]),
+            [true, false]
+        );
     }
 }
 
@@ -122,7 +127,7 @@ fn a_slow_archive_applies_backpressure_and_gets_no_gap() {
                 }
             });
         store.archiver().rewrite_aof().unwrap();
-        let elapsed: Duration = (0..8).map(|_| store.fill()).sum();
+        let elapsed: Duration = (0..8).map(|_| store.overflow_aof_buffer()).sum();
         assert!(elapsed >= 8 * fsync, "{elapsed:?}");
         store.wait_until(|stats| stats.aof.rewrites.successes == 2);
         store.resume_io();
@@ -134,7 +139,7 @@ fn a_slow_archive_applies_backpressure_and_gets_no_gap() {
 }
 
 #[test]
-fn a_suspension_does_not_count_as_a_stall() {
+fn process_suspension_is_not_a_disk_stall() {
     let mut store = ArchivedStore::with_stall_timeout();
     store.hang(When::any().matching(is_incr_file_op));
     store.set(1, 2, b"in flight");
@@ -163,7 +168,14 @@ fn shutdown_waits_for_a_hung_disk_no_longer_than_the_timeout() {
         let start = store.now();
         store.process.block_on(store.process.store.close()).unwrap();
         assert!(store.now() - start < MAX_DELAY);
-        assert!(store.process.storage.log().iter().any(touches("hot.keys")));
+        assert!(
+            store
+                .process
+                .storage
+                .log()
+                .iter()
+                .any(is_op_on_file("hot.keys"))
+        );
         let store = store.restart(CrashMode::PowerLoss);
         check_recovered(&store);
     }
@@ -175,14 +187,14 @@ fn after_a_crash_during_a_stall_the_gap_starts_where_the_file_ends() {
     store.sleep(Duration::from_secs(20));
     store.hang(When::any().matching(is_archive_op));
     let missing_s = store.now_s();
-    store.fill();
+    store.overflow_aof_buffer();
     store.sleep(Duration::from_secs(20));
-    store.fill();
+    store.overflow_aof_buffer();
     let last = store.last_incremental();
     let store = store.restart(CrashMode::PowerLoss);
     check_recovered(&store);
     assert!(ends_with_gap(&store.process.storage, &last));
-    assert_eq!(store.covers([missing_s]), [false]);
+    assert_eq!(store.can_restore_to([missing_s]), [false]);
 }
 
 #[test]
@@ -197,7 +209,7 @@ fn any_operation_may_hang_and_complete_late() {
         store.set(0, 1, b"v");
         let _busy = store.archiver().rewrite_aof();
         store.clear(0);
-        store.fill();
+        store.overflow_aof_buffer();
         let _failed = store.save();
         assert!(store.now() - start < MAX_DELAY, "{nth}");
         store.sleep(2 * MAX_DELAY);
@@ -205,7 +217,10 @@ fn any_operation_may_hang_and_complete_late() {
             return assert!(nth > 20, "{nth} operations");
         }
         assert!(store.stats().is_stalled, "{nth}");
-        assert!(store.fill() < Duration::from_secs(1), "{nth}");
+        assert!(
+            store.overflow_aof_buffer() < Duration::from_secs(1),
+            "{nth}"
+        );
         store.set(1, 60, b"during the stall");
         store.resume_io();
         check_recovered(&store);
@@ -213,11 +228,11 @@ fn any_operation_may_hang_and_complete_late() {
 }
 
 #[test]
-fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_removed() {
+fn a_delayed_manifest_rename_never_references_replaced_or_deleted_files() {
     for crash_at in 0.. {
         let mut store = ArchivedStore::with_stall_timeout();
         store.set(0, 0, b"v");
-        store.hang(When::any().matching(touches("base.rdb")));
+        store.hang(When::any().matching(is_op_on_file("base.rdb")));
         store.archiver().rewrite_aof().unwrap();
         store.sleep(Duration::from_secs(1));
         // This command would be loaded twice if a later base file replaced the one in the manifest.
@@ -233,7 +248,10 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
         store.hang(When::any().matching(can_time_out).after(crash_at));
         store.sleep(Duration::from_secs(20));
         let is_last = store.process.storage.held().is_empty();
-        assert_eq!(files::read_torn(&store.process.storage).model, store.model);
+        assert_eq!(
+            files::read_allowing_torn_tail(&store.process.storage).model,
+            store.model
+        );
         check_recovered(&store.restart(CrashMode::ProcessKilled));
         if is_last {
             return assert!(crash_at > 10, "{crash_at} operations");
@@ -244,14 +262,14 @@ fn a_manifest_that_is_renamed_late_never_lists_a_file_that_is_replaced_or_remove
 #[test]
 fn a_stalled_snapshot_or_base_fails_and_causes_no_gap() {
     let mut store = ArchivedStore::with_stall_timeout();
-    store.hang(When::any().matching(touches(".rdb")));
+    store.hang(When::any().matching(is_op_on_file(".rdb")));
     store.archiver().rewrite_aof().unwrap();
     let start = store.now();
     assert!(store.save().unwrap().is_err());
     assert!(store.now() - start < MAX_DELAY);
     let stats = store.stats();
     assert!(stats.is_stalled && stats.aof.rewrites.running_ms.is_none());
-    assert!(store.fill() < Duration::from_secs(1));
+    assert!(store.overflow_aof_buffer() < Duration::from_secs(1));
     store.check();
     assert!(store.stats().aof.write_error.is_none());
     store.resume_io();
@@ -271,7 +289,7 @@ fn a_stall_at_startup_keeps_the_old_files_and_ends_them_with_a_gap() {
     storage.set_plan(hang_plan(When::kind(OpKind::Open).matching(is_archive_op)));
     let process = Process::start_with(&storage, stall_options()).unwrap();
     let mut store = ArchivedStore::replayed(process, store.model);
-    store.fill();
+    store.overflow_aof_buffer();
     assert!(store.now() < MAX_DELAY && store.stats().is_stalled);
     store.resume_io();
     check_recovered(&store);
@@ -287,7 +305,10 @@ fn a_stall_does_not_block_a_snapshot_install() {
     let (_, parts) = snapshot_parts(process, RANGES[0], 1 << 20);
     stage_snapshot(process, RANGES[0], 5, &parts);
     store.hang(When::any().matching(is_archive_op));
-    let (head, start) = (snapshot_head(5, LogId { term: 8, index: 50 }), store.now());
+    let (head, start) = (
+        snapshot_header(5, LogId { term: 8, index: 50 }),
+        store.now(),
+    );
     process.install(RANGES[0], &head, state(9, None)).unwrap();
     assert!(store.now() - start < 2 * TIMEOUT && store.stats().is_stalled);
     store.resume_io();
@@ -298,7 +319,7 @@ fn a_stall_does_not_block_a_snapshot_install() {
 fn lost_writes_wait_in_memory_during_a_stall() {
     let store = ArchivedStore::with_stall_timeout();
     let (process, start) = (&store.process, store.now());
-    store.hang(When::any().matching(touches("lost-writes")));
+    store.hang(When::any().matching(is_op_on_file("lost-writes")));
     let write = |index| {
         let entries = [put(3, 1, index, b"lost")];
         (process.block_on(

@@ -87,7 +87,7 @@ fn node_opens_read_only_if_nothing_can_be_written() {
 }
 
 #[test]
-fn storage_without_a_reserve_opens_the_same_objects() {
+fn a_store_created_with_a_reserve_reopens_without_one() {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     fixture.close();
@@ -99,7 +99,7 @@ fn storage_without_a_reserve_opens_the_same_objects() {
 }
 
 #[test]
-fn a_replica_entry_survives_wal_truncation() {
+fn an_unflushed_meta_range_entry_survives_wal_truncation() {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     // Flushes fail, so the entry exists only in the WAL.

@@ -155,7 +155,7 @@ fn delete_is_retried_when_the_log_has_no_space() {
 }
 
 #[test]
-fn delete_gets_the_space_of_the_reserve_before_it_is_refilled() {
+fn delete_uses_released_reserve_space_before_the_reserve_is_refilled() {
     let fixture = Fixture::new(0);
     fixture.run_ok("SET a 1");
     fixture.sleep_ms(100);

@@ -4,7 +4,7 @@ use super::*;
 
 /// Runs a pipeline for which the WAL has no space. Returns its replies and the replies to `reads`, which must be the same
 /// after a crash.
-fn run_discarded(pipeline: &[&str], reads: &[&str]) -> (Vec<Reply>, Vec<Reply>) {
+fn run_with_full_wal(pipeline: &[&str], reads: &[&str]) -> (Vec<Reply>, Vec<Reply>) {
     let mut fixture = Fixture::new(0);
     fixture.run_ok("MSET n 0 m 0");
     fixture.run_ok("RPUSH l a b c d");
@@ -39,7 +39,7 @@ fn a_discarded_write_that_adds_data_is_rejected_and_has_no_effect() {
         "EVAL INCR n; INCR m",
         "EVAL INCR n; SLOW; INCR m",
     ] {
-        let (replies, state) = run_discarded(&[text], &["GET n", "GET m"]);
+        let (replies, state) = run_with_full_wal(&[text], &["GET n", "GET m"]);
         assert_eq!(replies, [STORAGE_FULL], "{text}");
         assert_eq!(state, [bulk("0"), bulk("0")], "{text}");
     }
@@ -54,7 +54,7 @@ fn a_discarded_removal_is_retried_and_takes_effect_once() {
         "EVAL LPOP l",
         "EVAL LPOP l; SLOW",
     ] {
-        let (replies, state) = run_discarded(&[text], &["LINDEX l 0"]);
+        let (replies, state) = run_with_full_wal(&[text], &["LINDEX l 0"]);
         assert!(!replies[0].is_error(), "{text}: {replies:?}");
         assert_eq!(state, [bulk("b")], "{text}");
     }
@@ -63,7 +63,7 @@ fn a_discarded_removal_is_retried_and_takes_effect_once() {
 #[test]
 fn the_reads_of_a_discarded_pipeline_see_only_the_writes_that_took_effect() {
     let pipeline = ["LPOP l", "INCR n", "GET n", "LLEN l", "LPOP l", "LLEN l"];
-    let (replies, state) = run_discarded(&pipeline, &["GET n", "LLEN l"]);
+    let (replies, state) = run_with_full_wal(&pipeline, &["GET n", "LLEN l"]);
     let (three, two) = (Reply::Int(3), Reply::Int(2));
     assert_eq!(state, [bulk("0"), two.clone()]);
     let expected = [bulk("a"), STORAGE_FULL, bulk("0"), three, bulk("b"), two];
