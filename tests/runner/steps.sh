@@ -168,7 +168,8 @@ build_model() {
   local builder=(--release --manifest-path web/build/Cargo.toml --target-dir target/web-build)
   cargo run --quiet "${builder[@]}" -- tests/suites/web/dist/model --name model --package trilith-web-model
   cargo test --quiet "${builder[@]}"
-  cargo clippy "${builder[@]}" -- -D warnings
+  # Unlike `check`, this reuses the compiled dependencies.
+  with_clippy build "${builder[@]}"
 }
 
 # Not `npm run build`, which would rewrite native/console under the compiler. `console`, `web-lints` and `www/size`

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::deadline::Deadline;
 use super::packet::{ForwardedRequest, PeerMessage, RequestKind, RequestStatus, StatusQuery};
-use super::receipts::{RequestIdScans, RequestTracker};
+use super::receipts::{ReceiptScans, RequestTracker};
 use super::{MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
@@ -30,7 +30,7 @@ const MAX_ATTEMPTS: usize = 6;
 pub(super) struct OutboundRequests {
     /// The requests that await a response, by the id of their current attempt.
     pub(super) pending: Queue<OutboundRequest>,
-    pub(super) request_id_scans: RequestIdScans,
+    pub(super) receipt_scans: ReceiptScans,
     next_attempt_id: RequestId,
     /// The increment between attempt ids.
     attempt_id_stride: RequestId,

@@ -263,7 +263,7 @@ impl ReplicaMux {
             return;
         };
         if let Input::Applied { upto, replies } = &input {
-            self.complete_from_local_log(range, upto.index, replies, out);
+            self.complete_from_receipts(range, upto.index, replies, out);
         }
         if let Input::SnapshotRead { bytes, .. } = &input {
             self.throttle.charge(bytes.len());
@@ -303,7 +303,7 @@ impl ReplicaMux {
                     first,
                 }),
                 Effect::Apply(entries) => {
-                    self.scan_forwarded_request_ids(range, &entries, out);
+                    self.scan_receipts(range, &entries, out);
                     out.push(MuxEffect::Range(range, Effect::Apply(entries)));
                 }
                 Effect::Destroy => {

@@ -34,10 +34,10 @@ pub(super) struct RequestTracker {
 
 /// The progress of the search for this node's request ids (receipts) in each range's committed entries.
 #[derive(Debug, Default)]
-pub(super) struct RequestIdScans(SortedMap<RangeId, RequestIdScan>);
+pub(super) struct ReceiptScans(SortedMap<RangeId, ReceiptScan>);
 
 #[derive(Debug, Default)]
-struct RequestIdScan {
+struct ReceiptScan {
     /// The entries in `(after, last]` have been scanned. A snapshot leaves a gap, and restarts the interval.
     after: Index,
     last: Index,
@@ -69,7 +69,7 @@ impl RequestTracker {
 
 impl ReplicaMux {
     /// Scans entries that are about to be applied for the ids (receipts) of requests that this node forwarded.
-    pub(super) fn scan_forwarded_request_ids(
+    pub(super) fn scan_receipts(
         &mut self,
         range: RangeId,
         entries: &[Arc<Entry>],
@@ -78,7 +78,7 @@ impl ReplicaMux {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
-        let scan = self.outbound.request_id_scans.0.entry(range).or_default();
+        let scan = self.outbound.receipt_scans.0.entry(range).or_default();
         if first.index != scan.last + 1 {
             scan.after = first.index - 1;
             scan.found.clear();
@@ -122,14 +122,14 @@ impl ReplicaMux {
     }
 
     /// Replies to the requests whose entries were just applied, unless the leader has already responded.
-    pub(super) fn complete_from_local_log(
+    pub(super) fn complete_from_receipts(
         &mut self,
         range: RangeId,
         upto: Index,
         replies: &[(Index, Reply)],
         out: &mut Vec<MuxEffect>,
     ) {
-        while let Some(scan) = self.outbound.request_id_scans.0.get_mut(&range)
+        while let Some(scan) = self.outbound.receipt_scans.0.get_mut(&range)
             && let Some((id, ..)) = scan.found.front()
             && id.index <= upto
             && let Some((entry_id, attempt_id, result)) = scan.found.pop_front()
@@ -172,8 +172,8 @@ impl ReplicaMux {
     fn tracking_state<'a>(
         &'a self,
         pending: &'a OutboundRequest,
-    ) -> Option<(&'a RequestTracker, &'a Replica, &'a RequestIdScan)> {
-        let scan = self.outbound.request_id_scans.0.get(&pending.range)?;
+    ) -> Option<(&'a RequestTracker, &'a Replica, &'a ReceiptScan)> {
+        let scan = self.outbound.receipt_scans.0.get(&pending.range)?;
         let replica = self.replicas.get(&pending.range)?;
         Some((pending.tracker.as_ref()?, replica, scan))
     }

@@ -14,7 +14,7 @@ impl Replica {
     pub(super) fn defer_until_writable(&mut self, message: Message) {
         if !self.is_read_only {
             self.deferred_message = Some(message);
-            // The hard state is unchanged, so this record is fsynced only if all writes are.
+            // An unchanged hard state does not force an fsync, so this record has one only under `appendfsync always`.
             self.record(Record::HardState(self.state));
         }
     }

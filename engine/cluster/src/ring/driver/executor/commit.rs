@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             }
             _ => self.run(batch, time_ms, None).await?,
         };
-        self.add_request_ids(batch, &mut output);
+        self.add_receipts(batch, &mut output);
         let deadline_ms = (batch.0.iter().zip(&output.progress))
             .filter(|(_, progress)| progress.has_written)
             .map(|(job, _)| self.deadline_ms(job, ranges[0]))
@@ -179,7 +179,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
 
     /// Adds a receipt for each forwarded job that wrote: its result, which the forwarding node can find in the log if the
     /// leader fails. A read-only job needs none, because it is safe to retry.
-    fn add_request_ids(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
+    fn add_receipts(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
         for (job, progress) in batch.0.iter().zip(&output.progress) {
             if let Some(origin) = job.origin.filter(|_| progress.has_written) {
                 let receipt = Receipt {
@@ -187,7 +187,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     request: origin.request,
                     result: &job.encode_result(self.env.id, progress),
                 };
-                receipt.encode(&mut output.effects.request_ids);
+                receipt.encode(&mut output.effects.receipts);
             }
         }
     }

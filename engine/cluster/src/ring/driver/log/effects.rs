@@ -40,7 +40,7 @@ pub struct Effects {
     /// The encoded writes of the run, by range.
     pub payloads: SortedMap<RangeId, Bytes>,
     /// The results of forwarded jobs, which their origin nodes look up in the log if the leader fails.
-    pub request_ids: Vec<u8>,
+    pub receipts: Vec<u8>,
     /// Whether any command ran to completion. If none did, no reply depends on the state.
     pub has_read: bool,
     /// The ranges in which a key or field was missing because it had expired.

@@ -122,7 +122,7 @@ impl ResponseBuffer {
         self.last_write_index = self.last_write_index.max(self.command_of(operation));
     }
 
-    /// Whether an operation lies beyond the early end of the batch.
+    /// Whether the batch was cut off at or before this operation's command.
     pub fn is_cut_off(&self, operation: usize) -> bool {
         (self.end).is_some_and(|end| self.command_of(operation) >= end)
     }

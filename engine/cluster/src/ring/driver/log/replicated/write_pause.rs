@@ -111,8 +111,8 @@ impl<S: Storage, R: Runtime> WritePauseGuard<'_, S, R> {
         {
             log.confirm_term(range, term, consistency).await?;
         }
-        if !effects.request_ids.is_empty() {
-            payload = with_receipts(&effects.request_ids, &payload);
+        if !effects.receipts.is_empty() {
+            payload = with_receipts(&effects.receipts, &payload);
         }
         if payload.len() > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_WRITE_TOO_LARGE.into());
