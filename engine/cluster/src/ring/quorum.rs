@@ -12,9 +12,9 @@ use trilith_store::{Error, ErrorKind, Result};
 /// use trilith_cluster::ring::Quorum;
 /// let balanced = Quorum::new(3, 2, 2)?;
 /// assert_eq!((balanced.election_quorum(), balanced.commit_quorum(), balanced.confirm_quorum()), (2, 2, 2));
-/// assert!(balanced.reads_are_strong() && balanced.writes_survive());
+/// assert!(balanced.reads_are_strong() && balanced.writes_survive_failover());
 /// let asynchronous = Quorum::new(3, 1, 1)?;
-/// assert!(!asynchronous.reads_are_strong() && !asynchronous.writes_survive());
+/// assert!(!asynchronous.reads_are_strong() && !asynchronous.writes_survive_failover());
 /// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
