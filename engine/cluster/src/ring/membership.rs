@@ -289,6 +289,12 @@ impl Configuration {
             .all(|side| side.quorum.writes_survive_failover())
     }
 
+    /// The former name of [`Self::writes_survive_failover`].
+    #[doc(hidden)]
+    pub fn writes_survive(&self) -> bool {
+        self.writes_survive_failover()
+    }
+
     /// Whether reads are strong by default.
     pub fn reads_are_strong(&self) -> bool {
         self.sides().all(|side| side.quorum.reads_are_strong())

@@ -108,6 +108,12 @@ impl Quorum {
         self.w + self.election_quorum() > self.n
     }
 
+    /// The former name of [`Self::writes_survive_failover`].
+    #[doc(hidden)]
+    pub fn writes_survive(self) -> bool {
+        self.writes_survive_failover()
+    }
+
     /// The failures that the range tolerates.
     pub fn tolerance(self) -> Tolerance {
         // A leader steps down unless K replicas confirm it.
