@@ -14,6 +14,7 @@ use trilith_sim::{
 };
 
 use crate::output::try_println;
+use crate::server::process::allocator::enable_thread_cache;
 
 /// Run a deterministic cluster simulation with fault injection and check the results for consistency.
 #[derive(Clone, Debug, clap::Args)]
@@ -205,6 +206,7 @@ impl SimArgs {
 ///
 /// Returns a message for invalid arguments.
 pub fn run(args: &SimArgs) -> Result<bool, String> {
+    enable_thread_cache();
     if let Some(script) = &args.script {
         return replay(script, args.json);
     }

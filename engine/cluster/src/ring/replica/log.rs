@@ -88,9 +88,8 @@ impl MemoryLog {
     /// The entries in memory that follow an index.
     #[cfg(not(target_os = "unknown"))] // Only the invariant checks need it.
     pub(super) fn entries_after(&self, index: Index) -> impl Iterator<Item = &Arc<Entry>> {
-        self.entries
-            .iter()
-            .skip(self.position(index + 1).unwrap_or(0))
+        let position = self.position(index + 1).unwrap_or(0);
+        self.entries.range(position.min(self.entries.len())..)
     }
 
     /// The term of the entry at an index, if it is known.
