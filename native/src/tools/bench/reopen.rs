@@ -71,7 +71,7 @@ pub struct ReopenArgs {
     pub data: Option<PathBuf>,
 
     /// The task of a child process that the benchmark starts.
-    #[arg(long = "step", value_enum, hide = true)]
+    #[arg(long = "step", value_name = "STEP", value_enum, hide = true)]
     child_task: Option<ChildTask>,
 }
 

@@ -1,5 +1,6 @@
 //! The destination of a restore or import: a new data directory, or a running server.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use trilith_cluster::restore::{BulkSink, Libraries, NewNode, Report, Sink};
@@ -68,6 +69,7 @@ impl LibraryReport {
     pub fn finish_report(
         &self,
         text: String,
+        source: impl Display,
         report: &Report,
         request: LoadRequest,
     ) -> Result<String, CliError> {
@@ -81,7 +83,7 @@ impl LibraryReport {
                 "load them with FUNCTION LOAD, or accept their loss with --skip-unsupported",
             ),
             _ => CliError::incomplete(
-                "the source was loaded, but some data was skipped",
+                format!("{source} was loaded, but some data was skipped"),
                 "see what the report lists as skipped, and accept its loss with --skip-unsupported",
             ),
         })

@@ -75,7 +75,8 @@ impl LoadJob<'_> {
             keys = report.items().saturating_sub(report.expired);
             messages.extend(metadata.apply_to_cluster(address, was_empty, self.metadata_args));
         }
-        let finish = |text| installed.finish_report(text, &report, self.request);
+        let finish =
+            |text| installed.finish_report(text, self.from.display(), &report, self.request);
         if self.as_json {
             let mut json = report::report_json(&source, mode, &report, keys);
             json["applied"] = serde_json::json!(messages);

@@ -73,5 +73,5 @@ async fn restore_cluster(
         true => cluster::json(&plan, &report, keys).to_string(),
         false => cluster::text(&plan, &report, keys, &spec.describe()),
     };
-    installed.finish_report(text, &report, request)
+    installed.finish_report(text, "every archive", &report, request)
 }

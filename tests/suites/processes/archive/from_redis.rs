@@ -7,6 +7,7 @@ use std::time::Duration;
 use trilith_redis::archive::aof::Manifest;
 use trilith_store::random::Random;
 use trilith_tests::Client;
+use trilith_tests::client::encode;
 use trilith_tests::redis::{RedisServer, version};
 
 use crate::archive::files::read_store;
@@ -170,5 +171,17 @@ fn unsupported_data_is_reported_as_an_error_or_skipped_and_counted() -> io::Resu
     let skipped = serde_json::json!({ "database 30": 1 });
     assert_eq!(report["skipped"], skipped, "{report}");
     assert_same(&read_store(&into)?, &expected);
+    Ok(())
+}
+
+#[test]
+fn an_import_that_skips_a_long_key_names_its_source() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let aof = root.path().join("long-key.aof");
+    std::fs::write(&aof, encode(&["SET", &"k".repeat(70_000), "1"]))?;
+    let output = cli::import(&aof, &root.path().join("trilith")).run();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(error.contains("long-key.aof was loaded, but"), "{error}");
     Ok(())
 }
