@@ -1,4 +1,4 @@
-//! Announces this node's subscriber counts to the other nodes of a standalone cluster.
+//! Announces this node's subscriber counts to the other nodes of a cluster in standalone mode.
 //!
 //! Announcements do not wait for an unreachable node, which detects the gap at the next announcement that it receives.
 

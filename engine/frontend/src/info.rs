@@ -215,7 +215,10 @@ fn memory<H: Host>(
         ("maxmemory_policy", shared.settings.policy().name().into()),
         ("max_data", shared.settings.max_data().to_string()),
         ("data_bytes", stats.data_bytes.to_string()),
-        ("data_measuring", u8::from(stats.is_measuring).to_string()),
+        (
+            "data_measuring",
+            u8::from(stats.is_measuring_data_size).to_string(),
+        ),
     ]
 }
 

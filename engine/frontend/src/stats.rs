@@ -39,7 +39,7 @@ pub struct Stats {
     /// The size of the data as `max-data` counts it; 0 without that limit.
     pub data_bytes: u64,
     /// Whether `data_bytes` is still being measured, and so incomplete.
-    pub is_measuring: bool,
+    pub is_measuring_data_size: bool,
     /// Bytes of the memory budget in use.
     pub memory_bytes: u64,
     /// Disk space in use, in bytes.

@@ -28,7 +28,7 @@ pub fn range_of_slot(slot: u16) -> u16 {
 }
 
 /// The position of a slot on a ring of 2^32 positions.
-pub fn position_of(slot: u16) -> u32 {
+pub fn hash_space_position(slot: u16) -> u32 {
     u32::from(slot) << 18
 }
 
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(range_of_slot(SLOTS - 1), RANGE_COUNT - 1);
         assert_eq!(range_of_slot(63), 0);
         assert_eq!(range_of_slot(64), 1);
-        assert_eq!(position_of(8192), 1 << 31);
+        assert_eq!(hash_space_position(8192), 1 << 31);
     }
 
     #[test]

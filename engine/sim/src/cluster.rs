@@ -38,7 +38,7 @@ pub(super) trait Controller: Sized {
     const TICK_US: u64;
     /// Whether nodes also report what each replica logs and applies.
     const OBSERVES_REPLICAS: bool;
-    /// Whether machines keep a [`Directory`](super::directory::Directory).
+    /// Whether machines keep [`NodeFiles`](super::directory::NodeFiles).
     const KEEPS_DIRECTORIES: bool;
 
     fn cluster(&mut self) -> &mut Cluster<Self>;

@@ -14,7 +14,7 @@ use trilith_store::sorted::SortedMap;
 pub(super) type LastSeenRuns = SortedMap<NodeId, LastSeenRun>;
 
 #[derive(Default)]
-pub(super) struct Directory {
+pub(super) struct NodeFiles {
     /// The history of process starts. Shared with a starting process, which appends its own.
     pub(super) lineage: Arc<Mutex<Lineage>>,
     pub(super) last_seen: LastSeenRuns,
@@ -23,7 +23,7 @@ pub(super) struct Directory {
     pub(super) map: Option<ClusterMap>,
 }
 
-impl Directory {
+impl NodeFiles {
     pub(super) fn save_last_seen(&mut self, sightings: LastSeenRuns) {
         self.synced_last_seen = std::mem::replace(&mut self.last_seen, sightings);
     }

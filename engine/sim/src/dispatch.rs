@@ -1,6 +1,6 @@
 //! Passes the commands of simulated clients to a node through the same entry points as the server's connections:
-//! `execute_now` for reads at the start of a pipeline, `execute_some` for the rest, and `execute_blocking` for a command
-//! that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
+//! `try_execute_sync` for reads at the start of a pipeline, `execute_prefix` for the rest, and `execute_blocking` for a
+//! command that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
 
 use super::output::Node;
 use trilith_cluster::ring::driver::{Client, CommandBatch, Consistency};
@@ -16,7 +16,7 @@ pub(super) async fn execute(
     execute_observed(node, pipeline, consistency, |_| ()).await
 }
 
-/// Like [`execute`], but passes each reply of `execute_some` to `observe` before it is encoded.
+/// Like [`execute`], but passes each reply of `execute_prefix` to `observe` before it is encoded.
 pub(super) async fn execute_observed(
     node: &Node,
     pipeline: Vec<Command>,
@@ -38,7 +38,7 @@ pub(super) async fn execute_for_client(
     let mut replies = Vec::new();
     for command in pipeline {
         if batch.is_empty()
-            && let Some(reply) = execute_now(node, &command, consistency)
+            && let Some(reply) = try_execute_sync(node, &command, consistency)
         {
             replies.push(reply);
         } else {
@@ -50,7 +50,7 @@ pub(super) async fn execute_for_client(
         ..consistency
     };
     while !batch.is_empty() {
-        for reply in node.execute_some(&mut batch, consistency, client).await {
+        for reply in node.execute_prefix(&mut batch, consistency, client).await {
             observe(&reply);
             replies.push(round_trip(reply).await);
         }
@@ -72,7 +72,7 @@ pub(super) async fn execute_one(
 }
 
 /// Like [`execute_one`], for the demo, whose WebAssembly module omits the RESP encoder and parser to save space. It skips
-/// `execute_now`, natively too, so that a script produces the same run everywhere.
+/// `try_execute_sync`, natively too, so that a script produces the same run everywhere.
 pub(super) async fn execute_unencoded(
     node: &Node,
     command: Command,
@@ -84,11 +84,11 @@ pub(super) async fn execute_unencoded(
     }
     let mut batch = CommandBatch::default();
     batch.push(command);
-    let mut replies = node.execute_some(&mut batch, consistency, &()).await;
+    let mut replies = node.execute_prefix(&mut batch, consistency, &()).await;
     replies.pop().unwrap_or(Reply::Null)
 }
 
-fn execute_now(node: &Node, command: &Command, consistency: Consistency) -> Option<Reply> {
+fn try_execute_sync(node: &Node, command: &Command, consistency: Consistency) -> Option<Reply> {
     // A connection always adds writes, transactions and scripts to its batch.
     if command.is_write() || matches!(command, Command::Exec(_)) || command.first_script().is_some()
     {
@@ -96,7 +96,7 @@ fn execute_now(node: &Node, command: &Command, consistency: Consistency) -> Opti
     }
     let mut bytes = Vec::new();
     let mut encoder = Encoder::new(&mut bytes, Protocol::Resp2);
-    let is_done = node.execute_now(command, consistency, &mut encoder);
+    let is_done = node.try_execute_sync(command, consistency, &mut encoder);
     is_done.then(|| decode(&bytes))
 }
 

@@ -18,7 +18,11 @@ impl Simulation {
     /// Compares the data sizes that the nodes have tracked through all faults with a fresh measurement.
     pub(super) fn check_data_sizes(&mut self) {
         let mut violations = Vec::new();
-        for node in self.cluster.nodes().filter(|node| !node.is_measuring()) {
+        for node in self
+            .cluster
+            .nodes()
+            .filter(|node| !node.is_measuring_data_size())
+        {
             let sizes = node.store().commands().data_size();
             for range in 0..self.setup.ranges() as u16 {
                 if let Some(tracked) = sizes.range_size(range)

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::directory::Directory;
+use super::directory::NodeFiles;
 use super::faults::{Fault, FaultKind};
 use super::machine::poll_now;
 use super::network::{ALL_MACHINES, LinkFault};
@@ -227,7 +227,7 @@ impl Simulation {
         self.operator.corrupt_disk.take_if(|disk| *disk == index);
         let contacts = self.cluster.contacts(index);
         let machine = &mut self.cluster.machines[index];
-        (machine.directory, machine.replaces_predecessor) = (Directory::default(), false);
+        (machine.directory, machine.replaces_predecessor) = (NodeFiles::default(), false);
         let old = machine.wipe(contacts)?;
         self.cluster.invariants.corruption.on_disk_lost(old);
         Some(old)

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, Waker};
 
 use super::TestRuntime;
-use super::directory::Directory;
+use super::directory::NodeFiles;
 use super::disk::with_latency;
 use super::named_enum::named_enum;
 use super::output::Node;
@@ -28,7 +28,7 @@ pub(super) struct Machine {
     /// The id of the node, whether or not it is running. `None` until a new disk has been opened.
     pub(super) id: Option<NodeId>,
     pub(super) disk: FaultyStorage,
-    pub(super) directory: Directory,
+    pub(super) directory: NodeFiles,
     /// A multiplier for the disk's latencies.
     pub(super) latency_factor: Arc<AtomicU64>,
     pub(super) process: TestRuntime,
@@ -61,7 +61,7 @@ impl Machine {
             number,
             id: None,
             disk: blank_disk(),
-            directory: Directory::default(),
+            directory: NodeFiles::default(),
             latency_factor: Arc::new(AtomicU64::new(1)),
             process: runtime.new_process(),
             incarnation: 0,

@@ -324,7 +324,7 @@ fn no_space_is_reserved_unless_the_storage_requests_it() {
 }
 
 /// Returns the sorted numbers of the space reserve's objects.
-fn reserve_pieces(storage: &FaultyStorage) -> Vec<u64> {
+fn reserve_object_numbers(storage: &FaultyStorage) -> Vec<u64> {
     let number = |(object, _): (Object, u64)| match object {
         Object::Archive(name) => name.strip_prefix("reserve/")?.parse().ok(),
         _ => None,
@@ -346,7 +346,7 @@ fn a_reserve_that_grows_while_the_storage_fills_up_has_no_gap() {
             fill(&db, [65_536, 300 << 10, 1 << 20][seed as usize % 3]).await;
             db.close().await.unwrap();
         });
-        let pieces = reserve_pieces(&storage);
+        let pieces = reserve_object_numbers(&storage);
         let expected: Vec<u64> = (0..pieces.len() as u64).collect();
         assert_eq!(pieces, expected, "seed {seed}");
     }
@@ -363,9 +363,9 @@ fn reserve_pieces_after_a_gap_are_also_freed() {
         db.close().await.unwrap();
         drop(db);
         let db = open(&storage, &runtime).await.unwrap();
-        assert!(reserve_pieces(&storage).contains(&40));
+        assert!(reserve_object_numbers(&storage).contains(&40));
         fill(&db, 65_536).await;
         db.close().await.unwrap();
     });
-    assert!(!reserve_pieces(&storage).contains(&40));
+    assert!(!reserve_object_numbers(&storage).contains(&40));
 }

@@ -69,7 +69,7 @@ fn bulk_replies(node: &Node, command: Command) -> Vec<Bytes> {
 fn get(node: &Node) -> u64 {
     let (command, mut out) = (Command::Get(keys().swap_remove(0)), Vec::new());
     let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
-    match node.execute_now(&command, Consistency::default(), &mut encoder) {
+    match node.try_execute_sync(&command, Consistency::default(), &mut encoder) {
         true => version_of(&out[b"$160\r\n".len()..out.len() - 2]),
         false => version_of(&bulk_replies(node, command)[0]),
     }

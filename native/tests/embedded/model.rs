@@ -32,7 +32,7 @@ impl World for FileWorld {
         self.runtime.clone()
     }
 
-    fn next_process(&mut self) {
+    fn simulate_restart(&mut self) {
         self.runtime.shutdown();
         self.runtime = NativeRuntime::new();
     }

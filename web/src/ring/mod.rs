@@ -464,7 +464,7 @@ impl Ring {
         Float64Array::from(rows.as_slice())
     }
 
-    /// Rows that were dropped before those of the last call.
+    /// The number of trace rows dropped before the rows that `events()` last returned.
     #[wasm_bindgen(getter, js_name = eventsDropped)]
     pub fn events_dropped(&self) -> f64 {
         self.dropped as f64

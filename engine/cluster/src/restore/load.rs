@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::interpret::{Databases, Deferral, Interpreter, Key};
+use super::interpret::{Databases, DeadlineDeferral, Interpreter, Key};
 use super::inventory::{ELEMENT_DEADLINES_LABEL, first_command_offset, parse_seconds};
 use super::ranges::RangeFilter;
 use super::report::{FileFormat, FileReport, Progress, Report, TornTail};
@@ -41,7 +41,7 @@ pub async fn load_rdb<R: storage::Reader, K: Sink>(
     progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, reader.len(), progress);
-    loader.interpreter.deferral = Deferral::Nothing;
+    loader.interpreter.deferral = DeadlineDeferral::Nothing;
     loader.load_rdb(reader, object).await?;
     loader.finish().await
 }
@@ -108,7 +108,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         self.interpreter.databases = Databases::from_scans(scans);
         // Only Trilith's AOFs record log positions.
         if scans.iter().any(|scan| !scan.positions.is_complete()) {
-            self.interpreter.deferral = Deferral::Everything;
+            self.interpreter.deferral = DeadlineDeferral::Everything;
         }
     }
 

@@ -137,13 +137,13 @@ impl Configuration {
         same_outgoing && self.voters.is_equivalent(&other.voters)
     }
 
-    fn sides(&self) -> impl Iterator<Item = &Voters> {
+    fn voter_sets(&self) -> impl Iterator<Item = &Voters> {
         std::iter::once(&self.voters).chain(&self.outgoing)
     }
 
     /// Iterates over all members. A voter on both sides appears twice.
     fn iter_members(&self) -> impl Iterator<Item = Member> {
-        let voters = self.sides().flat_map(|side| &side.members);
+        let voters = self.voter_sets().flat_map(|side| &side.members);
         voters.chain(&self.learners).copied()
     }
 
@@ -173,7 +173,7 @@ impl Configuration {
 
     /// Whether `node` is a voter on either side.
     pub fn is_voter(&self, node: NodeId) -> bool {
-        self.sides()
+        self.voter_sets()
             .any(|side| side.members.iter().any(|member| member.node == node))
     }
 
@@ -190,13 +190,13 @@ impl Configuration {
 
     /// Whether the voters that have `granted` their vote form an election quorum.
     pub fn has_election_quorum(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
-        self.sides()
+        self.voter_sets()
             .all(|side| side.has_quorum(side.quorum.election_quorum(), granted))
     }
 
     /// Whether a simple majority has `granted` its vote. Elections use this only under `Mutation::ElectByMajority`.
     pub(crate) fn has_majority(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
-        self.sides()
+        self.voter_sets()
             .all(|side| side.has_quorum(side.quorum.replica_count() / 2 + 1, granted))
     }
 
@@ -204,19 +204,19 @@ impl Configuration {
     pub(crate) fn majority_value(&self, value: impl Fn(Member) -> u64 + Copy) -> u64 {
         let side_value =
             |side: &Voters| side.quorum_value((side.members.len() / 2 + 1) as u8, value);
-        self.sides().map(side_value).min().unwrap_or(0)
+        self.voter_sets().map(side_value).min().unwrap_or(0)
     }
 
     /// Whether every voter has `granted` its vote.
     pub fn is_unanimous(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
-        self.sides()
+        self.voter_sets()
             .all(|side| side.members.iter().all(|&member| granted(member)))
     }
 
     /// Returns the commit index, given each member's `stored` index.
     pub fn committed_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
         let side_value = |side: &Voters| side.quorum_value(side.quorum.commit_quorum(), stored);
-        self.sides().map(side_value).min().unwrap_or(0)
+        self.voter_sets().map(side_value).min().unwrap_or(0)
     }
 
     /// Returns the index up to which any future leader has every entry. If acknowledged writes survive a failover, this is
@@ -229,7 +229,7 @@ impl Configuration {
                 .max(side.quorum.confirm_quorum());
             side.quorum_value(required, stored)
         };
-        self.sides().map(side_value).min().unwrap_or(0)
+        self.voter_sets().map(side_value).min().unwrap_or(0)
     }
 
     /// Returns the index up to which writes may be acknowledged. `min_replicas` can raise the quorum above W.
@@ -242,12 +242,12 @@ impl Configuration {
             let required = side.quorum.write_quorum().max(min_replicas);
             side.quorum_value(required, stored)
         };
-        self.sides().map(side_value).min().unwrap_or(0)
+        self.voter_sets().map(side_value).min().unwrap_or(0)
     }
 
     /// Whether the commit quorum suffices to acknowledge a write. `min_replicas` can raise the requirement above W.
     pub fn commit_implies_ack(&self, min_replicas: u8) -> bool {
-        self.sides()
+        self.voter_sets()
             .all(|side| side.quorum.write_quorum().max(min_replicas) <= side.quorum.commit_quorum())
     }
 
@@ -257,7 +257,7 @@ impl Configuration {
         min_replicas: u8,
         reachable: impl Fn(Member) -> bool + Copy,
     ) -> bool {
-        self.sides().all(|side| {
+        self.voter_sets().all(|side| {
             let required = side.quorum.write_quorum().max(min_replicas);
             side.has_quorum(required, reachable)
         })
@@ -269,7 +269,7 @@ impl Configuration {
         min_replicas: u8,
         is_following: impl Fn(Member) -> bool + Copy,
     ) -> bool {
-        self.sides().all(|side| {
+        self.voter_sets().all(|side| {
             side.has_quorum(side.quorum.confirm_quorum().max(min_replicas), is_following)
         })
     }
@@ -280,12 +280,12 @@ impl Configuration {
             let required = side.quorum.confirm_quorum().max(min_replicas);
             side.quorum_value(required, round)
         };
-        self.sides().map(side_value).min().unwrap_or(0)
+        self.voter_sets().map(side_value).min().unwrap_or(0)
     }
 
     /// Whether acknowledged writes survive the loss of their leader, on every side.
     pub fn writes_survive_failover(&self) -> bool {
-        self.sides()
+        self.voter_sets()
             .all(|side| side.quorum.writes_survive_failover())
     }
 
@@ -297,7 +297,7 @@ impl Configuration {
 
     /// Whether reads are strong by default.
     pub fn reads_are_strong(&self) -> bool {
-        self.sides().all(|side| side.quorum.reads_are_strong())
+        self.voter_sets().all(|side| side.quorum.reads_are_strong())
     }
 
     /// Returns the configuration that follows this joint configuration once it is committed.

@@ -29,7 +29,7 @@ impl<H: Host> Connection<H> {
         while !self.slots.is_empty() {
             let replies = self.run_some().await;
             if self.batch.is_empty() {
-                // Release the fence before writing the replies, which the client may be slow to read.
+                // RING FENCE waits for writes in progress, so end them before sending replies to a possibly slow client.
                 self.end_writes();
             }
             // Keep the slots from the first unexecuted command on.
@@ -77,7 +77,7 @@ impl<H: Host> Connection<H> {
         let mut replies =
             (self
                 .host
-                .execute_some(&mut self.batch, consistency, &self.socket.stream.client()))
+                .execute_prefix(&mut self.batch, consistency, &self.socket.stream.client()))
             .await;
         if let Some(limit) = limit {
             let elapsed = stopwatch.elapsed::<H>(&self.shared.hub);

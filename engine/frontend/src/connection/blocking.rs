@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_lite::future::{or, zip};
-use trilith_cluster::ring::driver::{Consistency, Permit};
+use trilith_cluster::ring::driver::{Consistency, PermissionCheck};
 use trilith_redis::command::{Command, Reply};
 use trilith_session::access::{Identity, Rejection};
 
@@ -26,7 +26,7 @@ const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
 
 /// Checks a blocked command against its user's current permissions and RING FENCE. The driver checks before each pop, which
 /// another client's task may run before this connection has noticed a change.
-struct BlockedPermit<H: Host> {
+struct BlockedCommandCheck<H: Host> {
     host: H,
     shared: Arc<Shared<H>>,
     identity: Identity,
@@ -34,7 +34,7 @@ struct BlockedPermit<H: Host> {
     is_write: bool,
 }
 
-impl<H: Host> BlockedPermit<H> {
+impl<H: Host> BlockedCommandCheck<H> {
     fn rejection(&self) -> Option<Rejection> {
         // An ACL change made through another node is acknowledged once this node has the cluster map, so load its users now
         // instead of at the next poll.
@@ -44,7 +44,7 @@ impl<H: Host> BlockedPermit<H> {
     }
 }
 
-impl<H: Host> Permit for BlockedPermit<H> {
+impl<H: Host> PermissionCheck for BlockedCommandCheck<H> {
     fn denial(&self) -> Option<Reply> {
         if self.is_write && self.shared.fence.is_up() {
             return Some(FENCED);
@@ -56,7 +56,7 @@ impl<H: Host> Permit for BlockedPermit<H> {
     }
 }
 
-impl<H: Host> fmt::Debug for BlockedPermit<H> {
+impl<H: Host> fmt::Debug for BlockedCommandCheck<H> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Recheck({})", self.identity.name())
     }
@@ -80,16 +80,16 @@ impl<H: Host> Connection<H> {
             .flush_completed(&self.shared.command_stats, self.shared.now());
         self.client.record_activity(self.last_command, 0, 0);
         let start = self.shared.now();
-        let permit = Arc::new(BlockedPermit {
+        let permission_check = Arc::new(BlockedCommandCheck {
             host: self.host.clone(),
             shared: Arc::clone(&self.shared),
             identity: self.client.identity.clone(),
             args: command.to_args(),
             is_write: command.is_write(),
         });
-        let (reply, io_result) = self.block(command, &permit).await;
+        let (reply, io_result) = self.block(command, &permission_check).await;
         if reply.is_error()
-            && let Some(rejection) = permit.rejection()
+            && let Some(rejection) = permission_check.rejection()
         {
             self.client.report_rejection(rejection, self.last_command);
         }
@@ -111,7 +111,7 @@ impl<H: Host> Connection<H> {
     async fn block(
         &mut self,
         command: Command,
-        permit: &Arc<BlockedPermit<H>>,
+        permission_check: &Arc<BlockedCommandCheck<H>>,
     ) -> (Reply, io::Result<()>) {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
@@ -129,9 +129,9 @@ impl<H: Host> Connection<H> {
             reply.unwrap_or(CLOSED)
         };
         let running = async {
-            let permit = Arc::<BlockedPermit<H>>::clone(permit);
+            let permission_check = Arc::<BlockedCommandCheck<H>>::clone(permission_check);
             let reply = host
-                .execute_blocking_with(command, consistency, permit, cancel)
+                .execute_blocking_with(command, consistency, permission_check, cancel)
                 .await;
             entry.unblock(shared.hub.clients.now_s());
             // The socket future may be stalled on earlier replies. This reply stays in memory until the client has read
@@ -141,7 +141,7 @@ impl<H: Host> Connection<H> {
             drop(is_running);
             reply
         };
-        let serving = self.serve_socket(finished, permit, deny);
+        let serving = self.serve_socket(finished, permission_check, deny);
         // Poll the socket first, so that no element is popped for a client that is known to have disconnected.
         let (io_result, reply) = zip(serving, running).await;
         self.socket.set_queued(0);
@@ -153,11 +153,11 @@ impl<H: Host> Connection<H> {
     async fn serve_socket(
         &mut self,
         mut finished: oneshot::Receiver<()>,
-        permit: &BlockedPermit<H>,
+        permission_check: &BlockedCommandCheck<H>,
         deny: oneshot::Sender<Reply>,
     ) -> io::Result<()> {
         while self.flush_while_blocked().await? && !self.client.needs_authentication() {
-            if let Some(denial) = permit.denial() {
+            if let Some(denial) = permission_check.denial() {
                 // Fails only if the command has already finished.
                 let _result = deny.send(denial);
                 break;

@@ -96,7 +96,7 @@ impl<H: Host> Connection<H> {
                 // The fast path requires that no reply is pending, because replies must keep the order of their commands.
                 if self.slots.is_empty()
                     && !command.is_write()
-                    && self.host.execute_now(
+                    && self.host.try_execute_sync(
                         &command,
                         self.quorums.consistency,
                         &mut self.socket.encoder(self.client.protocol),

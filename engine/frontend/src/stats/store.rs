@@ -11,7 +11,8 @@ pub fn from_driver<S: Storage, R: Runtime>(driver: &Driver<S, R>) -> Stats {
     let mut stats = from_store(&driver_stats.store);
     let commands = driver.store().commands();
     (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted_keys());
-    (stats.data_bytes, stats.is_measuring) = (driver.data_bytes(), driver.is_measuring());
+    (stats.data_bytes, stats.is_measuring_data_size) =
+        (driver.data_bytes(), driver.is_measuring_data_size());
     stats.archive = driver.store().archiver().stats();
     stats.metrics.extend(archive::metrics(&stats.archive));
     if let Some(failure) = StorageFailure::of_node(driver) {

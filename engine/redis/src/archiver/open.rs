@@ -30,8 +30,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
     }
 
-    /// For a new store, waits until the AOF has been created or has failed. A node that stopped earlier would leave no
-    /// archive.
+    /// For a new store, waits until AOF creation succeeds or fails. Otherwise an early shutdown would leave no AOF.
     pub async fn await_creation(&self) {
         if self.progress().is_ok_and(|all| all.is_empty()) {
             let is_idle = || self.jobs.lock().is_idle().then_some(());

@@ -10,7 +10,8 @@ use crate::archive::TimedStorage;
 use trilith_store::db::Context;
 use trilith_store::{Object, Runtime, Storage};
 
-/// Access to the archive's files. The two kinds stall separately, so that a stalled snapshot causes no gap.
+/// Storage handles for AOF and RDB files. Each tracks stalls separately, so that a stalled RDB write does not interrupt
+/// AOF appends.
 pub(super) struct Files<S> {
     /// Incremental files and the manifest.
     pub aof: TimedStorage<S>,

@@ -59,8 +59,8 @@ pub use entry::read_set::{ReadSet, is_read_set_valid};
 pub use entry::receipts::{Receipt, receipts_in, with_receipts};
 pub use hashes::field_args::FieldArgs;
 pub use incremental::build::{
-    BuildIncrement, BuildInput, BuildPlan, BuildStamp, BuildState, BuiltValue, ListOrder,
-    STAMP_CHUNK,
+    BUILD_PROGRESS_CHUNK, BuildIncrement, BuildInput, BuildPlan, BuildProgress, BuildState,
+    BuiltValue, ListOrder,
 };
 pub(crate) use incremental::placeholder::Placeholder;
 pub use incremental::searches::{Search, SearchResult, SearchResults, Searches};

@@ -51,7 +51,7 @@ fn watching_a_key_again_keeps_its_first_fingerprint() {
 }
 
 #[test]
-fn watches_outlive_exec_until_the_store_has_the_transaction() {
+fn a_transaction_holds_its_watches_until_it_is_dropped() {
     let server = Server::new();
     let mut a = server.connect();
     a.send("WATCH k; MULTI");

@@ -43,7 +43,7 @@ enum TrackingMode {
 pub struct Tracking {
     tracker: Arc<Tracker>,
     mode: TrackingMode,
-    /// Present with NOLOOP.
+    /// The client's ID if NOLOOP is set, so that its own writes send it no invalidations.
     pub author: Option<Author>,
     /// Whether CLIENT CACHING was sent, which applies to the next command.
     has_caching_override: bool,

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::admission::{endpoint_of, handshake};
 use crate::TestRuntime;
 use crate::cluster;
-use crate::directory::Directory;
+use crate::directory::NodeFiles;
 use crate::faults::{Fault, FaultKind};
 use crate::machine::Machine;
 use crate::output::Node;
@@ -38,7 +38,7 @@ struct Backup {
     machine: usize,
     id: NodeId,
     disk: FaultyStorage,
-    directory: Directory,
+    directory: NodeFiles,
     /// An upper bound on the end of the copy's WAL.
     wal_limit: u64,
     random: Random,

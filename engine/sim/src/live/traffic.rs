@@ -52,7 +52,7 @@ impl Ring {
         if !summaries.is_empty() {
             self.keep_packet(id, from, to, &packet);
         }
-        // A ring has no fault that duplicates packets, so there is at most one arrival.
+        // The live simulation never duplicates packets, so there is at most one arrival.
         let (receiver, network) = (to.checked_sub(1), &mut self.cluster.network);
         let arrival =
             receiver.and_then(|to| network.send(sent_us, index, to as usize, packet).pop());

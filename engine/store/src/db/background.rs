@@ -8,7 +8,7 @@ use super::context::{COMPACTION, FLUSH, Sync};
 use super::core::Core;
 use super::layer::Layer;
 use super::tree::FrozenMemtable;
-use super::wal::Ticket;
+use super::wal::WalAppendEnd;
 use crate::lsm::compaction::Compaction;
 use crate::lsm::levels::Edit;
 use crate::storage::Durability;
@@ -194,8 +194,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     async fn rotate(&self, epoch: u64) -> Result<()> {
         let position = self.wal.lock().end().position;
-        let ticket = Ticket { epoch, position };
-        match self.try_await_durable(ticket, Durability::Synced).await? {
+        let append_end = WalAppendEnd { epoch, position };
+        match self
+            .try_await_durable(append_end, Durability::Synced)
+            .await?
+        {
             true => self.wal.rotate(epoch, self.truncates_full_log()).await,
             false => Ok(()),
         }

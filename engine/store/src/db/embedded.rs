@@ -107,7 +107,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
 
     #[inline]
     fn on_append(core: &Core<S, R, Self>, appended: &AppendResult) {
-        core.grow_reserve_for(appended.ticket.position);
+        core.grow_reserve_for(appended.append_end.position);
     }
 
     /// Waits only during replay. Later, admission control bounds the memory of writes, and exempts deletes from a stall.

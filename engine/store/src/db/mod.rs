@@ -50,7 +50,7 @@ pub use tree::{
     Scan, ScopedPin, Snapshot, Step,
 };
 pub use verify::VerifyReport;
-pub use wal::{Content, Entry, Ticket};
+pub use wal::{Content, Entry, WalAppendEnd};
 pub use warm_restart::WarmRestartStats;
 
 pub(crate) use self::applier::Applier;

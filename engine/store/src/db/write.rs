@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::context::{OnFull, SpaceEffect};
 use super::core::Core;
 use super::layer::Layer;
-use super::wal::{DurabilityResult, PendingEntry, Ticket, WalGuard};
+use super::wal::{DurabilityResult, PendingEntry, WalAppendEnd, WalGuard};
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             let last = {
                 let wal = self.wal.lock();
                 let position = wal.pending().back().map(|last| last.position);
-                position.map(|position| Ticket {
+                position.map(|position| WalAppendEnd {
                     // The WAL may have just failed, in which case the entry is not in it.
                     position: position.min(wal.end().position),
                     ..wal.end()
@@ -86,7 +86,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             };
             match last {
                 // The outcome is reported to the entry's writer.
-                Some(ticket) => drop(self.await_applied(ticket).await),
+                Some(append_end) => drop(self.await_applied(append_end).await),
                 // The applier has taken the entries, and puts back any that it cannot apply.
                 None => {
                     let has_changed = || is_done() || !self.wal.lock().pending().is_empty();
@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         &self,
         effect: SpaceEffect,
         build: impl FnOnce(&mut WalGuard<'_, S, R, L::Waiter>) -> E,
-    ) -> Result<Ticket> {
+    ) -> Result<WalAppendEnd> {
         let mut wal = self.wal.lock();
         self.context.health.check_accepts(effect)?;
         let entries = build(&mut wal);
@@ -148,35 +148,40 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Releases the WAL's lock, and starts any background work that the append requires.
-    pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Waiter>) -> Result<Ticket> {
+    pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Waiter>) -> Result<WalAppendEnd> {
         let mut appended = wal.finish();
         if let Some(error) = appended.repair_cause.take() {
             self.spawn_repair(error);
         }
         if appended.needs_rotation {
-            self.spawn_rotation(appended.ticket.epoch);
+            self.spawn_rotation(appended.append_end.epoch);
         }
         L::on_append(self, &appended);
-        appended.rejection.map_or(Ok(appended.ticket), Err)
+        appended.rejection.map_or(Ok(appended.append_end), Err)
     }
 
-    /// Waits until everything up to `ticket` is durable and applied.
+    /// Waits until everything up to `append_end` is durable and applied.
     ///
     /// # Errors
     /// `Full` if the entry was rolled back for lack of space; `Unknown` if it may or may not survive.
-    pub(crate) async fn await_applied(&self, ticket: Ticket) -> Result<()> {
-        self.await_durable(ticket, self.wal.durability()).await?;
+    pub(crate) async fn await_applied(&self, append_end: WalAppendEnd) -> Result<()> {
+        self.await_durable(append_end, self.wal.durability())
+            .await?;
         let position = match L::POLICY.on_full == OnFull::Wait && self.keeps_reserve() {
-            true => self.wal.lock().durable_position_of(ticket),
-            false => ticket.position,
+            true => self.wal.lock().durable_position_of(append_end),
+            false => append_end.position,
         };
         self.apply_upto(position).await
     }
 
-    /// Waits until everything up to `ticket` has the durability `level`, however long a repair takes.
-    pub(crate) async fn await_durable(&self, ticket: Ticket, level: Durability) -> Result<()> {
-        while !self.try_await_durable(ticket, level).await? {
-            self.wal.await_repair(ticket).await;
+    /// Waits until everything up to `append_end` has the durability `level`, however long a repair takes.
+    pub(crate) async fn await_durable(
+        &self,
+        append_end: WalAppendEnd,
+        level: Durability,
+    ) -> Result<()> {
+        while !self.try_await_durable(append_end, level).await? {
+            self.wal.await_repair(append_end).await;
         }
         Ok(())
     }
@@ -184,11 +189,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Like [`Self::await_durable`], but returns `false` instead of waiting for a repair if the WAL fails.
     pub(super) async fn try_await_durable(
         &self,
-        ticket: Ticket,
+        append_end: WalAppendEnd,
         level: Durability,
     ) -> Result<bool> {
         loop {
-            match self.wal.wait_durable(ticket, level).await? {
+            match self.wal.wait_durable(append_end, level).await? {
                 DurabilityResult::Durable => return Ok(true),
                 DurabilityResult::Repairing => return Ok(false),
                 DurabilityResult::Failed { error, epoch } => self.repair(error, epoch),
@@ -200,8 +205,9 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// the entries then end up in the repaired WAL or in SSTables.
     pub(crate) async fn sync_upto(&self, position: u64) -> Result<()> {
         let epoch = self.wal.lock().end().epoch;
-        let ticket = Ticket { epoch, position };
-        self.try_await_durable(ticket, Durability::Synced).await?;
+        let append_end = WalAppendEnd { epoch, position };
+        self.try_await_durable(append_end, Durability::Synced)
+            .await?;
         Ok(())
     }
 
@@ -209,8 +215,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     pub(super) async fn sync_with_repair_timeout(&self) -> Result<()> {
         let runtime = &self.context.runtime;
         let deadline = runtime.monotonic() + REPAIR_TIMEOUT;
-        while let Some(ticket) = self.wal.unsynced()
-            && !self.try_await_durable(ticket, Durability::Synced).await?
+        while let Some(append_end) = self.wal.unsynced()
+            && !self
+                .try_await_durable(append_end, Durability::Synced)
+                .await?
         {
             match self.context.health.read_only_error() {
                 Some(cause) if runtime.monotonic() >= deadline => return Err(cause),
@@ -222,13 +230,13 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     /// Syncs everything that has been appended so far.
     pub(crate) async fn sync_all(&self) -> Result<()> {
-        while let Some(ticket) = self.wal.unsynced() {
-            if let Err(error) = self.await_durable(ticket, Durability::Synced).await {
+        while let Some(append_end) = self.wal.unsynced() {
+            if let Err(error) = self.await_durable(append_end, Durability::Synced).await {
                 // The WAL's own error is more informative than an unknown outcome.
                 return self.wal.lock().check_not_broken().and(Err(error));
             }
             // After a rollback, the remaining entries may not be synced yet.
-            if !self.wal.was_rolled_back(ticket) {
+            if !self.wal.was_rolled_back(append_end) {
                 break;
             }
         }

@@ -11,7 +11,7 @@ use super::context::SpaceEffect;
 use super::core::Core;
 use super::embedded::ConditionResult;
 use super::tree::{EntryFootprint, SIZE_CHECK_THRESHOLD_BYTES};
-use super::wal::{PendingEntry, Ticket};
+use super::wal::{PendingEntry, WalAppendEnd};
 use super::{Db, Embedded};
 use crate::{Result, Runtime, Storage};
 
@@ -122,8 +122,8 @@ impl<S: Storage, R: Runtime> Db<S, R> {
             let retry_payload = (effect == SpaceEffect::Frees).then(|| payload.clone());
             let written = async move {
                 core.admit(payload.len(), effect).await?;
-                let ticket = self.append(payload, 0, effect, outcome)?;
-                core.await_applied(ticket).await
+                let append_end = self.append(payload, 0, effect, outcome)?;
+                core.await_applied(append_end).await
             };
             match (written.await, retry_payload) {
                 (Err(error), Some(copy))
@@ -142,7 +142,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         seed: u64,
         effect: SpaceEffect,
         outcome: Option<&ConditionResult>,
-    ) -> Result<Ticket> {
+    ) -> Result<WalAppendEnd> {
         let now_ms = self.runtime().wall_ms();
         self.core().append(effect, |wal| {
             let entry = wal.next_entry(now_ms, seed, payload);
@@ -164,7 +164,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         self.core().tree.check_size(payload.len(), &footprint)?;
         let outcome = ConditionResult::default();
         Ok(Submitted {
-            ticket: self.append(payload, seed, SpaceEffect::Grows, Some(&outcome))?,
+            append_end: self.append(payload, seed, SpaceEffect::Grows, Some(&outcome))?,
             core: Arc::clone(self.core()),
             outcome,
         })
@@ -174,7 +174,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
 /// A pending write, returned by [`Db::submit`].
 pub struct Submitted<S: Storage, R: Runtime> {
     core: Arc<Core<S, R, Embedded>>,
-    ticket: Ticket,
+    append_end: WalAppendEnd,
     outcome: ConditionResult,
 }
 
@@ -185,7 +185,7 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
     /// `Full` if the entry was rolled back for lack of space. `Unknown` if it may or may not have been applied, and
     /// for a batch, which has no reply.
     pub async fn reply(self) -> Result<bool> {
-        self.core.await_applied(self.ticket).await?;
+        self.core.await_applied(self.append_end).await?;
         self.outcome.get()
     }
 }

@@ -14,7 +14,7 @@ use super::{
 use crate::db::context::{APPLY, SpaceEffect};
 use crate::db::wal::PendingEntry;
 use crate::db::{
-    ApplyGuard, Context, EntryFootprint, Meta, OpeningDb, Pin, ScopedPin, Sync, Ticket,
+    ApplyGuard, Context, EntryFootprint, Meta, OpeningDb, Pin, ScopedPin, Sync, WalAppendEnd,
     as_rejection, ignore_full,
 };
 use crate::record::hash_key;
@@ -131,7 +131,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         range: u32,
         incarnation: u128,
         operations: Vec<LogOperation>,
-    ) -> Result<Ticket> {
+    ) -> Result<WalAppendEnd> {
         let core = &*self.core;
         if let Some(error) = core.context.health.failure() {
             return Err(error);
@@ -152,7 +152,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         &self,
         entries: impl Iterator<Item = LocalEntry>,
         submission: &Submission<S, R, M>,
-    ) -> Result<Ticket> {
+    ) -> Result<WalAppendEnd> {
         let entries = entries.map(|local| PendingEntry {
             atomic_with_next: local.atomic_with_next,
             ..PendingEntry::new(local.range, local.entry, Some(submission.clone()))
@@ -162,15 +162,19 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         appended.map_err(|error| fatal_error().unwrap_or(error))
     }
 
-    /// Waits until the local entries up to `ticket` are durable and applied.
-    pub async fn await_applied(&self, ticket: Ticket) -> Result<()> {
-        self.core.await_applied(ticket).await
+    /// Waits until the local entries up to `append_end` are durable and applied.
+    pub async fn await_applied(&self, append_end: WalAppendEnd) -> Result<()> {
+        self.core.await_applied(append_end).await
     }
 
-    /// Waits until the WAL up to `ticket` has the configured durability, and at least `min_durability`.
-    pub async fn await_durable(&self, ticket: Ticket, min_durability: Durability) -> Result<()> {
+    /// Waits until the WAL up to `append_end` has the configured durability, and at least `min_durability`.
+    pub async fn await_durable(
+        &self,
+        append_end: WalAppendEnd,
+        min_durability: Durability,
+    ) -> Result<()> {
         let durability = self.core.wal.durability().max(min_durability);
-        self.core.await_durable(ticket, durability).await
+        self.core.await_durable(append_end, durability).await
     }
 
     /// Syncs the whole WAL.
@@ -184,12 +188,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         (wal.durable().position, wal.synced_upto())
     }
 
-    /// Completes as soon as `ticket` is blocked by a WAL repair, or by an error that stalls applying.
-    pub async fn await_interruption(&self, ticket: Ticket) {
+    /// Completes as soon as `append_end` is blocked by a WAL repair, or by an error that stalls applying.
+    pub async fn await_interruption(&self, append_end: WalAppendEnd) {
         let (core, counters) = (&*self.core, &self.core.context.counters);
         let has_failed = || {
             let wal = core.wal.lock();
-            !wal.is_intact_since(ticket) || wal.check_not_broken().is_err()
+            !wal.is_intact_since(append_end) || wal.check_not_broken().is_err()
         };
         let is_stalled = || {
             counters.error_of(APPLY).is_some()

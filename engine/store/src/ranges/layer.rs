@@ -171,7 +171,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     #[inline]
     fn on_append(core: &RangeCore<S, R, M>, appended: &AppendResult) {
         if core.keeps_reserve() {
-            core.grow_reserve_for(appended.ticket.position);
+            core.grow_reserve_for(appended.append_end.position);
         }
         let (last_trim, segment) = (&core.layer.last_flush_trigger, appended.segment);
         if appended.segment_count <= MAX_SEGMENTS

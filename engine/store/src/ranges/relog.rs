@@ -16,7 +16,7 @@ pub(super) async fn relog_entries<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     frozen: &FrozenMemtable,
 ) -> Result<RelogOutcome> {
-    let (ticket, relogged) = {
+    let (append_end, relogged) = {
         let mut table = core.layer.table.lock();
         let mut wal = core.wal.lock();
         wal.check_not_broken()?;
@@ -36,9 +36,9 @@ pub(super) async fn relog_entries<S: Storage, R: Runtime, M: Machine>(
             }
         }
     };
-    core.sync_upto(ticket.position).await?;
+    core.sync_upto(append_end.position).await?;
     // If the WAL has failed meanwhile, the repair restores these entries, and no segment may be removed.
-    let is_synced = core.wal.lock().is_intact_since(ticket);
+    let is_synced = core.wal.lock().is_intact_since(append_end);
     match is_synced {
         true => Ok(relogged),
         false => Ok(RelogOutcome::default()),

@@ -18,7 +18,7 @@ use super::layer::sync_hook;
 use super::table::RangeTable;
 use super::{Counts, EntryMeta, Ingest, Machine, RangeDb, Ranges, Span, StoredHardState};
 use crate::db::tree::OutputWriter;
-use crate::db::{ApplyGuard, Ticket};
+use crate::db::{ApplyGuard, WalAppendEnd};
 use crate::lsm::levels::Edit;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -169,8 +169,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// reservation's position.
     fn check_epoch(&self, reservation: &Reservation) -> Result<()> {
         let (epoch, position) = (reservation.epoch, reservation.position);
-        let ticket = Ticket { epoch, position };
-        if self.core.wal.lock().is_intact_since(ticket) {
+        let append_end = WalAppendEnd { epoch, position };
+        if self.core.wal.lock().is_intact_since(append_end) {
             return Ok(());
         }
         let detail = "the WAL is being repaired; try again";
@@ -245,7 +245,7 @@ impl<S: Storage, R: Runtime, M: Machine> ApplyGuard<'_, S, R, Ranges<M>> {
     /// Marks ranges as being replaced at `seq`.
     fn mark_replacing(&self, ranges: &[u32], seq: u64) -> Reservation {
         let mut table = self.core().layer.table.lock();
-        let Ticket { epoch, position } = self.core().wal.lock().end();
+        let WalAppendEnd { epoch, position } = self.core().wal.lock().end();
         Reservation {
             seq,
             position,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Machine, RangeCore, RangeDb, Submission};
 use crate::db::context::{FLUSH, SpaceEffect};
-use crate::db::{Ticket, ignore_full};
+use crate::db::{WalAppendEnd, ignore_full};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// The delay between truncation and the next write, in which a flush or compaction that also ran out of space removes its
@@ -16,7 +16,7 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 const RELOG_DELAY: Duration = Duration::from_millis(50);
 /// Replaces [`RELOG_DELAY`] if the previous repair also ran out of space.
 const RELOG_RETRY_DELAY: Duration = Duration::from_millis(500);
-/// How long the reserve stays released after a repair. Otherwise it could take the space before failed deletes are retried.
+/// Delay before the reserve is refilled after a WAL repair, so that retried deletes can use the freed space first.
 const REFILL_DELAY: Duration = Duration::from_millis(200);
 /// How long a writer, or the opening of the store, waits for a repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -131,10 +131,14 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
 
     /// Waits a few seconds for the outcome of an [interrupted](Self::await_interruption) append, which another task
     /// finishes. Returns whether the outcome is known: the entries were applied or [became no-ops](Submission::is_void).
-    pub async fn await_outcome(&self, ticket: Ticket, submission: &Submission<S, R, M>) -> bool {
+    pub async fn await_outcome(
+        &self,
+        append_end: WalAppendEnd,
+        submission: &Submission<S, R, M>,
+    ) -> bool {
         let wal = &self.core.wal;
         let is_applied = || {
-            let position = wal.lock().position_of(ticket);
+            let position = wal.lock().position_of(append_end);
             position.is_some_and(|position| wal.applied_upto() >= position)
         };
         poll_repair(&self.core, || submission.is_void() || is_applied()).await

@@ -74,7 +74,7 @@ impl World for SimulatedWorld {
         self.runtime.clone()
     }
 
-    fn next_process(&mut self) {
+    fn simulate_restart(&mut self) {
         self.storage = self.storage.restart(self.crash_mode);
         self.runtime.kill_all();
     }

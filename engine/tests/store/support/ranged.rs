@@ -170,17 +170,17 @@ impl RangedStore {
                 atomic_with_next: number < last_part,
             }
         });
-        let ticket = self.ranges.append_local(entries, &Submission::default())?;
+        let append_end = self.ranges.append_local(entries, &Submission::default())?;
         // As on a node, the caller gets an unknown outcome while a background task keeps waiting for the write.
         let interrupted = async {
-            self.ranges.await_interruption(ticket).await;
+            self.ranges.await_interruption(append_end).await;
             let ranges = self.ranges.clone();
-            let finish = async move { drop(ranges.await_applied(ticket).await) };
+            let finish = async move { drop(ranges.await_applied(append_end).await) };
             self.db.runtime().spawn(trilith::Work::Ring, finish);
             let detail = "the log is interrupted";
             Err(Error::new(ErrorKind::Unknown, "writing", detail))
         };
-        future::or(self.ranges.await_applied(ticket), interrupted).await
+        future::or(self.ranges.await_applied(append_end), interrupted).await
     }
 }
 

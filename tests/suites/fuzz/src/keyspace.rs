@@ -6,7 +6,7 @@ use bytes::Bytes;
 use trilith_redis::archive::rdb::{dump_libraries, read_libraries};
 use trilith_redis::collection::{Limits, Type};
 use trilith_redis::command::{
-    BuildIncrement, BuildStamp, Command, CommandMachine, MemoryKeyspace, Parsed, Reply,
+    BuildIncrement, BuildProgress, Command, CommandMachine, MemoryKeyspace, Parsed, Reply,
     build_increment_payload, command_in, evict_payload, expire_fields_payload, fuzz,
     is_clock_step_back, parse, prune_payload, receipts_in, removes_expired,
 };
@@ -258,7 +258,7 @@ pub fn sample_build_increment(increment_count: u64) -> Bytes {
     build_increment_payload(&BuildIncrement {
         database: 0,
         id: 2,
-        stamp: BuildStamp {
+        progress: BuildProgress {
             owner: 7,
             increment_count,
         },

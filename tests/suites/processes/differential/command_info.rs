@@ -8,7 +8,7 @@ use trilith_tests::{Client, Reply};
 use crate::differential::with_servers;
 
 /// Redis subcommands that this server lacks: Redis's cluster administration, module loading and LATENCY GRAPH.
-const ABSENT: &[&str] = &[
+const UNSUPPORTED_SUBCOMMANDS: &[&str] = &[
     "cluster|addslots",
     "cluster|addslotsrange",
     "cluster|bumpepoch",
@@ -108,6 +108,6 @@ fn command_info_matches_redis() {
         }
         assert!(differences.is_empty(), "{}", differences.join("\n"));
         assert!(shared > 150, "only {shared} are shared");
-        assert_eq!(absent, ABSENT);
+        assert_eq!(absent, UNSUPPORTED_SUBCOMMANDS);
     });
 }

@@ -18,7 +18,7 @@ const PLACEHOLDER_DEADLINE_MS: u64 = 253_402_300_799_000;
 
 /// Selects the keys whose deadlines are deferred because later commands may depend on their values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::restore) enum Deferral {
+pub(in crate::restore) enum DeadlineDeferral {
     /// No AOF commands follow the snapshot.
     Nothing,
     /// A Trilith AOF follows. It logs every change to a short string with a deadline as a SET of the whole value, so only
@@ -48,7 +48,7 @@ impl<K: Sink> Interpreter<'_, K> {
         &mut self,
         key: &Key,
         deadline_ms: u64,
-        min_level: Deferral,
+        min_level: DeadlineDeferral,
     ) -> Option<u64> {
         let is_imminent = (1..=self.now_ms + DEFERRAL_WINDOW_MS).contains(&deadline_ms);
         if self.deferral >= min_level && is_imminent {
@@ -96,7 +96,8 @@ impl<K: Sink> Interpreter<'_, K> {
         key: &Key,
         deadline_ms: u64,
     ) -> Result<()> {
-        let deadline = match self.deadline_for_sink(key, deadline_ms, Deferral::Collections) {
+        let deadline = match self.deadline_for_sink(key, deadline_ms, DeadlineDeferral::Collections)
+        {
             None => return self.delete(key).await,
             Some(0) => return Ok(()),
             Some(deadline_ms) => absolute_deadline(deadline_ms),
@@ -111,7 +112,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Replaces the remaining placeholders with the real deadlines after replay.
     pub(super) async fn apply_deferred_deadlines(&mut self) -> Result<()> {
-        self.deferral = Deferral::Nothing;
+        self.deferral = DeadlineDeferral::Nothing;
         let mut deferred = std::mem::take(&mut self.key_deadlines).into_iter();
         while deferred.len() > 0 {
             let batch: Vec<(Key, u64)> = deferred.by_ref().take(MAX_BATCH_COMMANDS).collect();

@@ -18,7 +18,7 @@ use std::fmt;
 use bytes::Bytes;
 
 pub(super) use databases::Databases;
-pub(super) use deadlines::Deferral;
+pub(super) use deadlines::DeadlineDeferral;
 pub use unknown::written_keys;
 
 use super::Libraries;
@@ -68,7 +68,7 @@ pub(super) struct Interpreter<'a, K> {
     /// The last AOF timestamp read, in Unix seconds.
     pub(super) seconds: Option<u64>,
     pub(super) databases: Databases,
-    pub(super) deferral: Deferral,
+    pub(super) deferral: DeadlineDeferral,
     /// The real deadlines of keys that have a placeholder deadline in the sink.
     key_deadlines: BTreeMap<Key, u64>,
     /// The deferred deadlines of hash fields and set members.
@@ -93,7 +93,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             offset: 0,
             seconds: None,
             databases: Databases::default(),
-            deferral: Deferral::Collections,
+            deferral: DeadlineDeferral::Collections,
             key_deadlines: BTreeMap::new(),
             element_deadlines: BTreeMap::new(),
             unknown_keys: BTreeSet::new(),

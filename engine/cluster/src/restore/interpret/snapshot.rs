@@ -5,7 +5,7 @@ use trilith_redis::archive::StringCommands;
 use trilith_redis::archive::rdb::{ElementDeadline, Piece};
 use trilith_store::Result;
 
-use super::{Deferral, Interpreter, Key};
+use super::{DeadlineDeferral, Interpreter, Key};
 use crate::restore::{BulkSink, Sink};
 
 impl<K: Sink> Interpreter<'_, K> {
@@ -31,7 +31,7 @@ impl<K: Sink> Interpreter<'_, K> {
             return Box::pin(self.put_string(key, Bytes::copy_from_slice(value), deadline_ms))
                 .await;
         }
-        let min_level = Deferral::for_string(value);
+        let min_level = DeadlineDeferral::for_string(value);
         if let Some(deadline_ms) = self.deadline_for_sink(&key, deadline_ms, min_level)
             && let Some(bulk) = self.bulk()
         {
@@ -50,7 +50,7 @@ impl<K: Sink> Interpreter<'_, K> {
         if self.bulk().is_none() {
             Box::pin(self.delete(key)).await?;
         }
-        Ok(self.deadline_for_sink(key, deadline_ms, Deferral::Collections))
+        Ok(self.deadline_for_sink(key, deadline_ms, DeadlineDeferral::Collections))
     }
 
     /// Loads the next part of a long string. `part` is `None` after the last one.

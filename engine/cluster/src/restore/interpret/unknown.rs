@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::{Deferral, Interpreter, Key, Sink};
+use super::{DeadlineDeferral, Interpreter, Key, Sink};
 use trilith_redis::archive::rdb::DumpError;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
@@ -48,7 +48,7 @@ impl<K: Sink> Interpreter<'_, K> {
     pub(in crate::restore) fn mark_unknown(&mut self, key: &Key) {
         if self.unknown_keys.len() >= MAX_UNKNOWN_KEYS {
             self.count_skipped("skipped key beyond 10,000,000, which later commands may have set");
-        } else if self.deferral != Deferral::Nothing {
+        } else if self.deferral != DeadlineDeferral::Nothing {
             self.unknown_keys
                 .insert((key.database, hash_key(&key.name)));
         }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::deadlines::absolute_deadline;
-use super::{Deferral, Interpreter, Key, Sink};
+use super::{DeadlineDeferral, Interpreter, Key, Sink};
 use trilith_redis::archive::rdb::{
     DumpError, DumpedPieces, DumpedValue, ElementDeadline, Piece, read_dump,
 };
@@ -18,7 +18,7 @@ use trilith_redis::command::{
 use trilith_store::{Error, ErrorKind, Result, storage};
 
 /// A RENAME, a MOVE or a COPY.
-pub(super) struct Transfer {
+pub(super) struct KeyTransfer {
     from: Key,
     to: Key,
     removes_source: bool,
@@ -27,13 +27,13 @@ pub(super) struct Transfer {
 
 /// The source of a DUMP payload.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+enum PayloadSource {
     File,
     /// Read back from the sink, so its fields already have placeholder deadlines.
     Sink,
 }
 
-impl Deferral {
+impl DeadlineDeferral {
     /// Returns the lowest deferral level at which this string's deadline is withheld until replay ends.
     pub(super) fn for_string(value: &[u8]) -> Self {
         match value.len() {
@@ -51,11 +51,12 @@ impl<K: Sink> Interpreter<'_, K> {
         value: Bytes,
         deadline_ms: u64,
     ) -> Result<()> {
-        let expiry = match self.deadline_for_sink(&key, deadline_ms, Deferral::for_string(&value)) {
-            None => return self.delete(&key).await,
-            Some(0) => Expiry::Clear,
-            Some(deadline_ms) => Expiry::Set(absolute_deadline(deadline_ms)),
-        };
+        let expiry =
+            match self.deadline_for_sink(&key, deadline_ms, DeadlineDeferral::for_string(&value)) {
+                None => return self.delete(&key).await,
+                Some(0) => Expiry::Clear,
+                Some(deadline_ms) => Expiry::Set(absolute_deadline(deadline_ms)),
+            };
         self.send(key.database, Command::set(key.name, value, expiry))
             .await
     }
@@ -75,7 +76,7 @@ impl<K: Sink> Interpreter<'_, K> {
         deadlines: &[ElementDeadline],
     ) {
         match self.deferral {
-            Deferral::Nothing => piece.remove_expired(deadlines, self.now_ms),
+            DeadlineDeferral::Nothing => piece.remove_expired(deadlines, self.now_ms),
             _ => self.defer_elements(key, piece, deadlines),
         }
     }
@@ -171,7 +172,7 @@ impl<K: Sink> Interpreter<'_, K> {
             Expiry::Clear | Expiry::Keep => 0,
         };
         let key = self.key(restore.key);
-        self.put_dump_payload(key, &restore.payload, deadline_ms, Origin::File)
+        self.put_dump_payload(key, &restore.payload, deadline_ms, PayloadSource::File)
             .await
     }
 
@@ -180,7 +181,7 @@ impl<K: Sink> Interpreter<'_, K> {
         key: Key,
         payload: &Bytes,
         deadline_ms: u64,
-        origin: Origin,
+        origin: PayloadSource,
     ) -> Result<()> {
         match read_dump(payload).map_err(|reason| self.dump_error(reason))? {
             DumpedValue::String(value) => return self.put_string(key, value, deadline_ms).await,
@@ -211,7 +212,7 @@ impl<K: Sink> Interpreter<'_, K> {
         &mut self,
         key: &Key,
         mut pieces: DumpedPieces,
-        origin: Origin,
+        origin: PayloadSource,
     ) -> Result<()> {
         self.delete(key).await?;
         if self.needs_pending_entry_placeholders() {
@@ -221,7 +222,7 @@ impl<K: Sink> Interpreter<'_, K> {
         loop {
             match pieces.next_piece() {
                 Ok(Some(mut piece)) => {
-                    if origin == Origin::File {
+                    if origin == PayloadSource::File {
                         self.expire_elements(key, &mut piece, pieces.deadlines());
                     }
                     self.send_piece(key, piece).await?;
@@ -239,7 +240,7 @@ impl<K: Sink> Interpreter<'_, K> {
     }
 
     /// Parses a RENAME, RENAMENX, MOVE or COPY. Returns `None` for any other command.
-    pub(super) fn parse_transfer(&self, command: &aof::Command) -> Option<Transfer> {
+    pub(super) fn parse_transfer(&self, command: &aof::Command) -> Option<KeyTransfer> {
         let [_, from, second, options @ ..] = &command.args[..] else {
             return None;
         };
@@ -248,7 +249,7 @@ impl<K: Sink> Interpreter<'_, K> {
             .find(|name| command.is(name))?;
         let database =
             |arg: &Bytes| Some(self.databases.target(parse_integer(arg)?.try_into().ok()?));
-        let mut transfer = Transfer {
+        let mut transfer = KeyTransfer {
             from: self.key(from.clone()),
             to: self.key(second.clone()),
             removes_source: name != "copy",
@@ -273,8 +274,8 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// Applies a RENAME, MOVE or COPY. A cluster rejects these across slots, so the value is read and written again unless
     /// the sink can rename the key itself.
-    pub(super) async fn transfer(&mut self, transfer: Transfer) -> Result<()> {
-        let Transfer {
+    pub(super) async fn transfer(&mut self, transfer: KeyTransfer) -> Result<()> {
+        let KeyTransfer {
             from,
             to,
             removes_source,
@@ -314,7 +315,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     async fn rename(&mut self, from: Key, to: Key) -> Result<()> {
         let deferred_ms = self.key_deadlines.remove(&from).unwrap_or(0);
-        self.deadline_for_sink(&to, deferred_ms, Deferral::Collections);
+        self.deadline_for_sink(&to, deferred_ms, DeadlineDeferral::Collections);
         let rename = Command::Rename {
             keys: [from.name, to.name],
             if_absent: false,
@@ -327,7 +328,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let deadline_ms = self.deadline(from).await?;
         match (deadline_ms, self.query(from.database, dump).await?) {
             (Some(deadline_ms), Reply::Bulk(payload)) => {
-                self.put_dump_payload(to, &payload, deadline_ms, Origin::Sink)
+                self.put_dump_payload(to, &payload, deadline_ms, PayloadSource::Sink)
                     .await
             }
             _ => self.delete(&to).await,

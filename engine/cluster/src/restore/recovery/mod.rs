@@ -10,7 +10,7 @@ mod plan;
 mod valid_prefix;
 
 use super::aof_dir::AofDir;
-use super::interpret::Deferral;
+use super::interpret::DeadlineDeferral;
 use super::inventory::{SnapshotSummary, summarise_rdb};
 use super::load::{Loader, Options, begins_with_rdb};
 use super::mode::detect_mode;
@@ -178,7 +178,7 @@ impl<S: Storage> Recovery<S> {
         let mut commands = files.iter().filter_map(|file| file.commands.as_ref());
         // The effects of another server's commands may depend on the existing state.
         if commands.any(|commands| commands.positions.is_none()) {
-            loader.interpreter.deferral = Deferral::Everything;
+            loader.interpreter.deferral = DeadlineDeferral::Everything;
         }
         for file in files {
             let reader = self.storage.open(file.object.clone()).await?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use super::executor::job::Deadline;
-use super::remote::calls::Procedure;
+use super::remote::calls::CallPayload;
 use super::remote::reads::RemoteReads;
 use super::shards::{Upcall, UpcallHandler};
 use super::{
@@ -87,10 +87,10 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         self.env.spawn(async move {
             let deadline = Deadline::Forwarded(request);
             let result = match procedure {
-                Ok(Procedure::Run(job)) => {
+                Ok(CallPayload::Run(job)) => {
                     executor.serve_job(range, job, call.origin, deadline).await
                 }
-                Ok(Procedure::Watch(watch)) => watches.serve(range, watch).await,
+                Ok(CallPayload::Watch(watch)) => watches.serve(range, watch).await,
                 // The call may come from a newer version.
                 Err(_) => Err(Outcome::Rejected(Rejection::Busy)),
             };

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use trilith_redis::command::Reply;
 
 use super::Service;
-use super::remote::calls::{JobResult, Procedure, encode};
+use super::remote::calls::{CallPayload, JobResult, encode};
 use crate::ring::store::incoming::decode_part;
 
 /// Decodes a value from postcard, and asserts that it survives a round trip.
@@ -21,7 +21,7 @@ pub fn round_trip<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 /// Whether `bytes` encode a forwarded `WATCH`, or a job whose commands can all be imported.
 pub async fn is_valid_call(bytes: &[u8], service: &dyn Service) -> bool {
     let job = match round_trip(bytes) {
-        Some(Procedure::Run(job)) => job,
+        Some(CallPayload::Run(job)) => job,
         other => return other.is_some(),
     };
     for command in job.commands {

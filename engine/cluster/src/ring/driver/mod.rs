@@ -38,7 +38,7 @@ mod tests;
 
 pub use admin::status::RangeStatus;
 pub use api::Driver;
-pub use blocking::queues::{BlockedStats, Permit};
+pub use blocking::queues::{BlockedStats, PermissionCheck};
 pub use client::Client;
 pub use cluster::view::View;
 pub use consistency::Consistency;

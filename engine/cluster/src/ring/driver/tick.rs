@@ -8,7 +8,7 @@ use trilith_store::{Runtime, Storage};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(25);
 /// Driver ticks between ticks of the replicas. There are many replicas, and this is still twice the heartbeat rate.
-const REPLICA_TICKS: u64 = 2;
+const TICKS_PER_REPLICA_TICK: u64 = 2;
 /// Ticks between refreshes of the cluster view, and between health checks.
 const VIEW_REFRESH_TICKS: u64 = 4;
 /// Ticks between polls of blocked clients' keys, for ranges where no local replica reports changes.
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         if tick.is_multiple_of(LEASE_RENEWAL_TICKS) {
             self.pages.renew();
         }
-        if tick.is_multiple_of(REPLICA_TICKS) {
+        if tick.is_multiple_of(TICKS_PER_REPLICA_TICK) {
             self.logs.solo.tick_ranges();
             self.expiry.step_clocks_back();
         }

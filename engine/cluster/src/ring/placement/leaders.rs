@@ -3,14 +3,18 @@
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, IdealShare};
-use super::{EligibleMembers, OldRow};
+use super::{EligibleMembers, PreviousHolders};
 use trilith_store::sorted::sort_cold_by_key;
 
 /// Returns the leader of each range, chosen from its row in `rows`.
-pub(super) fn assign(roster: &EligibleMembers, old: &[OldRow], rows: &[Vec<usize>]) -> Vec<usize> {
-    let mut plan = Plan::new(roster, old, rows);
+pub(super) fn assign(
+    eligible: &EligibleMembers,
+    old: &[PreviousHolders],
+    rows: &[Vec<usize>],
+) -> Vec<usize> {
+    let mut plan = Plan::new(eligible, old, rows);
     plan.drop_surplus_leaderships();
-    let is_complete = (1..=roster.len() as i32).any(|limit| plan.assign_missing(limit));
+    let is_complete = (1..=eligible.len() as i32).any(|limit| plan.assign_missing(limit));
     debug_assert!(is_complete);
     let leaders = plan.leaders.iter().zip(rows);
     leaders
@@ -19,8 +23,8 @@ pub(super) fn assign(roster: &EligibleMembers, old: &[OldRow], rows: &[Vec<usize
 }
 
 struct Plan<'a> {
-    roster: &'a EligibleMembers,
-    old: &'a [OldRow],
+    eligible: &'a EligibleMembers,
+    old: &'a [PreviousHolders],
     rows: &'a [Vec<usize>],
     ideals: Vec<IdealShare>,
     /// The number of ranges that each member should lead: the floor or the ceiling of its ideal share. Not every choice of
@@ -32,21 +36,26 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(roster: &'a EligibleMembers, old: &'a [OldRow], rows: &'a [Vec<usize>]) -> Self {
-        let still_holds =
-            |(old, row): (&OldRow, &Vec<usize>)| old.leader.filter(|leader| row.contains(leader));
+    fn new(
+        eligible: &'a EligibleMembers,
+        old: &'a [PreviousHolders],
+        rows: &'a [Vec<usize>],
+    ) -> Self {
+        let still_holds = |(old, row): (&PreviousHolders, &Vec<usize>)| {
+            old.leader.filter(|leader| row.contains(leader))
+        };
         let leaders: Vec<Option<usize>> = old.iter().zip(rows).map(still_holds).collect();
-        let mut led = vec![Vec::new(); roster.len()];
+        let mut led = vec![Vec::new(); eligible.len()];
         for (range, leader) in leaders.iter().enumerate() {
             if let Some(leader) = *leader {
                 led[leader].push(range);
             }
         }
         let led_counts: Vec<usize> = led.iter().map(Vec::len).collect();
-        let ideals = shares::leader_shares(roster, rows, &led_counts);
+        let ideals = shares::leader_shares(eligible, rows, &led_counts);
         Self {
             shares: shares::apportion(rows.len(), &ideals),
-            roster,
+            eligible,
             old,
             rows,
             ideals,
@@ -84,12 +93,14 @@ impl<'a> Plan<'a> {
     /// Removes leaderships from members above their share, first those that another replica's node has the capacity to
     /// take.
     fn drop_surplus_leaderships(&mut self) {
-        for member in 0..self.roster.len() {
+        for member in 0..self.eligible.len() {
             if self.led[member].len() <= self.shares[member] {
                 continue;
             }
             let mut ranges = self.led[member].clone();
-            sort_cold_by_key(&mut ranges, |&range| self.roster.tie_breaker(range, member));
+            sort_cold_by_key(&mut ranges, |&range| {
+                self.eligible.tie_breaker(range, member)
+            });
             let mut surplus = ranges.len() - self.shares[member];
             for &range in &ranges {
                 if surplus > 0
@@ -140,7 +151,7 @@ impl<'a> Plan<'a> {
         let holders = self.rows[range].iter().copied();
         let spare = |member| self.spare_capacity(member);
         let candidates = holders.filter(|&member| spare(member) > 0);
-        candidates.max_by_key(|&member| (spare(member), self.roster.tie_breaker(range, member)))
+        candidates.max_by_key(|&member| (spare(member), self.eligible.tie_breaker(range, member)))
     }
 }
 
@@ -163,7 +174,7 @@ impl ResidualGraph for Plan<'_> {
                     cost: -self.cost(range, member),
                 }));
                 if self.ideals[member].remainder > 0 && !self.is_rounded_up(member) {
-                    let members = 0..self.roster.len();
+                    let members = 0..self.eligible.len();
                     let rounded_up = members.filter(|&other| self.is_rounded_up(other));
                     let to = rounded_up.map(Vertex::Member);
                     out.extend(to.map(|to| Edge { to, cost: 0 }));

@@ -79,16 +79,16 @@ pub struct Member {
 /// ```
 #[must_use]
 pub fn place(old: &Table, members: &[Member], replica_count: usize) -> Table {
-    let roster = EligibleMembers::new(members);
-    if roster.ids.is_empty() {
+    let eligible = EligibleMembers::new(members);
+    if eligible.ids.is_empty() {
         return old.clone();
     }
-    let old = roster.index_rows(old);
-    let replica_count = replica_count.clamp(1, roster.ids.len());
-    let holders = replicas::assign(&roster, &old, replica_count);
-    let leaders = leaders::assign(&roster, &old, &holders);
+    let old = eligible.index_rows(old);
+    let replica_count = replica_count.clamp(1, eligible.ids.len());
+    let holders = replicas::assign(&eligible, &old, replica_count);
+    let leaders = leaders::assign(&eligible, &old, &holders);
     let rows = holders.iter().zip(leaders).zip(&old);
-    let rows = rows.map(|((holders, leader), old)| roster.row(holders, leader, old));
+    let rows = rows.map(|((holders, leader), old)| eligible.row(holders, leader, old));
     Table::from_rows(rows.collect())
 }
 
@@ -132,9 +132,9 @@ impl EligibleMembers {
     }
 
     /// Converts the rows of `table` to member indexes, dropping members that can no longer hold replicas.
-    fn index_rows(&self, table: &Table) -> Vec<OldRow> {
+    fn index_rows(&self, table: &Table) -> Vec<PreviousHolders> {
         let index_of = |id| self.ids.binary_search(id).ok();
-        let rows = table.rows().map(|row| OldRow {
+        let rows = table.rows().map(|row| PreviousHolders {
             leader: index_of(&row[0]),
             holders: row.iter().filter_map(index_of).collect(),
         });
@@ -142,7 +142,7 @@ impl EligibleMembers {
     }
 
     /// Builds a table row: the leader, then the previous holders in their old order, then the new ones.
-    fn row(&self, holders: &[usize], leader: usize, old: &OldRow) -> Vec<NodeId> {
+    fn row(&self, holders: &[usize], leader: usize, old: &PreviousHolders) -> Vec<NodeId> {
         let rank = |&member: &usize| {
             let position = old.holders.iter().position(|&other| other == member);
             (member != leader, position.unwrap_or(usize::MAX), member)
@@ -161,7 +161,7 @@ impl EligibleMembers {
 }
 
 /// A range's row in the old table, restricted to members that can still hold replicas.
-struct OldRow {
+struct PreviousHolders {
     /// The former leader, if it can still hold a replica.
     leader: Option<usize>,
     /// The former holders that can still hold a replica, in the row's order.

@@ -3,27 +3,27 @@
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, ReplicaShares};
-use super::{EligibleMembers, OldRow};
+use super::{EligibleMembers, PreviousHolders};
 use trilith_store::sorted::sort_cold_by_key;
 
 /// Returns the `replica_count` members that hold each range, in no particular order.
 pub(super) fn assign(
-    roster: &EligibleMembers,
-    old: &[OldRow],
+    eligible: &EligibleMembers,
+    old: &[PreviousHolders],
     replica_count: usize,
 ) -> Vec<Vec<usize>> {
-    let mut plan = Plan::new(roster, old, replica_count);
+    let mut plan = Plan::new(eligible, old, replica_count);
     plan.drop_range_surplus();
     plan.drop_member_surplus();
     // A path gives each member at most one replica, so its cost is at most the number of members.
-    let is_complete = (0..=roster.len() as i32).any(|limit| plan.assign_missing(limit));
+    let is_complete = (0..=eligible.len() as i32).any(|limit| plan.assign_missing(limit));
     debug_assert!(is_complete);
     plan.rows
 }
 
 struct Plan<'a> {
-    roster: &'a EligibleMembers,
-    old: &'a [OldRow],
+    eligible: &'a EligibleMembers,
+    old: &'a [PreviousHolders],
     replica_count: usize,
     shares: ReplicaShares,
     /// The zones that must hold a replica of every range. There are at most `replica_count`.
@@ -34,10 +34,14 @@ struct Plan<'a> {
 }
 
 impl<'a> Plan<'a> {
-    fn new(roster: &'a EligibleMembers, old: &'a [OldRow], replica_count: usize) -> Self {
-        let shares = shares::replica_shares(roster, old, replica_count);
+    fn new(
+        eligible: &'a EligibleMembers,
+        old: &'a [PreviousHolders],
+        replica_count: usize,
+    ) -> Self {
+        let shares = shares::replica_shares(eligible, old, replica_count);
         let rows: Vec<Vec<usize>> = old.iter().map(|row| row.holders.clone()).collect();
-        let mut member_ranges = vec![Vec::new(); roster.len()];
+        let mut member_ranges = vec![Vec::new(); eligible.len()];
         for (range, row) in rows.iter().enumerate() {
             row.iter()
                 .for_each(|&member| member_ranges[member].push(range));
@@ -46,7 +50,7 @@ impl<'a> Plan<'a> {
             required_zones: (0..shares.zones.len())
                 .filter(|&zone| *shares.zones[zone].start() > 0)
                 .collect(),
-            roster,
+            eligible,
             old,
             replica_count,
             shares,
@@ -56,7 +60,7 @@ impl<'a> Plan<'a> {
     }
 
     fn zone_count(&self, range: usize, zone: usize) -> usize {
-        let in_zone = |&&member: &&usize| self.roster.zones[member] == zone;
+        let in_zone = |&&member: &&usize| self.eligible.zones[member] == zone;
         self.rows[range].iter().filter(in_zone).count()
     }
 
@@ -105,7 +109,7 @@ impl<'a> Plan<'a> {
     fn surplus_holder(&self, range: usize) -> Option<usize> {
         let is_overfull = self.reserved_count(range) > self.replica_count;
         let is_surplus = |&member: &usize| {
-            let zone = self.roster.zones[member];
+            let zone = self.eligible.zones[member];
             let (min, max) = self.shares.zones[zone].clone().into_inner();
             self.zone_count(range, zone) > if is_overfull { min } else { max }
         };
@@ -114,7 +118,11 @@ impl<'a> Plan<'a> {
             let surplus =
                 self.member_ranges[member].len() as i64 - self.shares.members[member] as i64;
             let is_leader = self.old[range].leader == Some(member);
-            (surplus, !is_leader, self.roster.tie_breaker(range, member))
+            (
+                surplus,
+                !is_leader,
+                self.eligible.tie_breaker(range, member),
+            )
         })
     }
 
@@ -124,7 +132,7 @@ impl<'a> Plan<'a> {
     /// otherwise it keeps the ranges that it leads. Within each group it drops the ranges with the most remaining replicas,
     /// so that no range needs several new replicas at once.
     fn drop_member_surplus(&mut self) {
-        for member in 0..self.roster.len() {
+        for member in 0..self.eligible.len() {
             let share = self.shares.members[member];
             let surplus = self.member_ranges[member].len().saturating_sub(share);
             if surplus == 0 {
@@ -133,7 +141,7 @@ impl<'a> Plan<'a> {
             let mut ranges = std::mem::take(&mut self.member_ranges[member]);
             sort_cold_by_key(&mut ranges, |&range| {
                 let replicas = self.rows[range].len();
-                (replicas, self.roster.tie_breaker(range, member))
+                (replicas, self.eligible.tie_breaker(range, member))
             });
             let is_led = |&range: &usize| self.old[range].leader == Some(member);
             let (mut led, mut followed): (Vec<usize>, Vec<usize>) =
@@ -202,7 +210,8 @@ impl<'a> Plan<'a> {
         true
     }
 
-    /// Returns the range, and the member with the most spare capacity among those that can take its replica directly.
+    /// Returns the range of `vertex`, and the member with the most spare capacity that can take a replica of that range
+    /// without displacing another replica.
     fn best_candidate(&self, vertex: Vertex) -> Option<(usize, usize)> {
         let (range, only_zone) = match vertex {
             Vertex::Range(range) => (range, None),
@@ -210,17 +219,17 @@ impl<'a> Plan<'a> {
             Vertex::Member(_) => return None,
         };
         let is_zone_allowed = |member: usize| {
-            let zone = self.roster.zones[member];
+            let zone = self.eligible.zones[member];
             match only_zone {
                 Some(only) => zone == only,
                 None => self.zone_count(range, zone) < *self.shares.zones[zone].end(),
             }
         };
         let spare = |member| self.spare_capacity(member);
-        (0..self.roster.len())
+        (0..self.eligible.len())
             .filter(|&member| spare(member) > 0 && !self.rows[range].contains(&member))
             .filter(|&member| is_zone_allowed(member))
-            .max_by_key(|&member| (spare(member), self.roster.tie_breaker(range, member)))
+            .max_by_key(|&member| (spare(member), self.eligible.tie_breaker(range, member)))
             .map(|member| (range, member))
     }
 
@@ -228,10 +237,10 @@ impl<'a> Plan<'a> {
     fn edges_into(&self, zone: usize, range: usize, zero_cost_only: bool, out: &mut Vec<Edge>) {
         let members = match zero_cost_only {
             true => &self.old[range].holders,
-            false => &self.roster.by_zone[zone],
+            false => &self.eligible.by_zone[zone],
         };
         for &member in members {
-            if self.roster.zones[member] == zone && !self.rows[range].contains(&member) {
+            if self.eligible.zones[member] == zone && !self.rows[range].contains(&member) {
                 let (to, cost) = (Vertex::Member(member), self.cost(range, member));
                 out.push(Edge { to, cost });
             }
@@ -259,7 +268,7 @@ impl ResidualGraph for Plan<'_> {
                 self.edges_into(zone, range, zero_cost_only, out);
             }
             Vertex::Member(member) => {
-                let zone = self.roster.zones[member];
+                let zone = self.eligible.zones[member];
                 out.extend(self.member_ranges[member].iter().map(|&range| Edge {
                     to: Vertex::RangeInZone { range, zone },
                     cost: -self.cost(range, member),

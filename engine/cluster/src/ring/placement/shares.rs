@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
-use super::{EligibleMembers, OldRow};
+use super::{EligibleMembers, PreviousHolders};
 use trilith_store::sorted::sort_short;
 
 /// An exact share, before it is rounded down or up.
@@ -106,13 +106,13 @@ pub(super) struct ReplicaShares {
 /// Divides replicas among zones, and those of each zone among its members. A zone's replicas are spread evenly over the
 /// ranges, so that each range is in as many zones as possible.
 pub(super) fn replica_shares(
-    roster: &EligibleMembers,
-    old: &[OldRow],
+    eligible: &EligibleMembers,
+    old: &[PreviousHolders],
     replica_count: usize,
 ) -> ReplicaShares {
     let ranges = old.len();
-    let weights = Weights::new(&roster.weights, replica_count);
-    let mut replica_counts = vec![0; roster.len()];
+    let weights = Weights::new(&eligible.weights, replica_count);
+    let mut replica_counts = vec![0; eligible.len()];
     for &member in old.iter().flat_map(|row| &row.holders) {
         replica_counts[member] += 1;
     }
@@ -120,11 +120,11 @@ pub(super) fn replica_shares(
         let current = members.iter().map(|&member| replica_counts[member]).sum();
         weights.ideal_replicas(members, ranges, current)
     };
-    let zone_ideals = Vec::from_iter(roster.by_zone.iter().map(|zone| ideal_of(zone)));
+    let zone_ideals = Vec::from_iter(eligible.by_zone.iter().map(|zone| ideal_of(zone)));
     let zone_shares = apportion(ranges * replica_count, &zone_ideals);
 
-    let mut shares = vec![0; roster.len()];
-    for (zone, &total) in roster.by_zone.iter().zip(&zone_shares) {
+    let mut shares = vec![0; eligible.len()];
+    for (zone, &total) in eligible.by_zone.iter().zip(&zone_shares) {
         let ideals = Vec::from_iter(zone.iter().map(|&member| ideal_of(&[member])));
         for (&member, share) in zone.iter().zip(apportion(total, &ideals)) {
             shares[member] = share;
@@ -140,22 +140,22 @@ pub(super) fn replica_shares(
 /// Returns the ideal number of ranges that each member leads: by weight if it has a replica of every range, and otherwise
 /// in proportion to its replicas.
 pub(super) fn leader_shares(
-    roster: &EligibleMembers,
+    eligible: &EligibleMembers,
     rows: &[Vec<usize>],
     led_counts: &[usize],
 ) -> Vec<IdealShare> {
     let ranges = rows.len() as u128;
-    let weights = Weights::new(&roster.weights, rows[0].len());
-    let total: u128 = roster.weights.iter().copied().map(u128::from).sum();
+    let weights = Weights::new(&eligible.weights, rows[0].len());
+    let total: u128 = eligible.weights.iter().copied().map(u128::from).sum();
     let denominator = total * weights.rest_replicas.max(1);
-    let mut replica_counts = vec![0_u128; roster.len()];
+    let mut replica_counts = vec![0_u128; eligible.len()];
     for &member in rows.iter().flatten() {
         replica_counts[member] += 1;
     }
-    (0..roster.len())
+    (0..eligible.len())
         .map(|member| {
             let numerator = if weights.holds_every_range[member] {
-                ranges * u128::from(roster.weights[member]) * weights.rest_replicas.max(1)
+                ranges * u128::from(eligible.weights[member]) * weights.rest_replicas.max(1)
             } else {
                 replica_counts[member] * weights.rest_weight
             };

@@ -88,7 +88,7 @@ impl Replica {
         });
         let best = candidates.max_by_key(|peer| {
             (
-                !peer.has_declined,
+                !peer.has_declined_handover,
                 peer.eligibility == Eligible,
                 peer.stored,
             )
@@ -152,7 +152,7 @@ impl Replica {
         };
         leadership.handover.take_if(|handover| handover.to == from);
         if let Some(follower) = leadership.followers.get_mut(&from) {
-            follower.has_declined = true;
+            follower.has_declined_handover = true;
         }
     }
 

@@ -84,7 +84,7 @@ pub(super) struct FollowerProgress {
     /// Whether the follower's store currently rejects writes.
     pub is_read_only: bool,
     /// Whether the follower has declined a handover in this term.
-    pub has_declined: bool,
+    pub has_declined_handover: bool,
     pub eligibility: Eligibility,
     /// The newest heartbeat round in which the follower reported that it may have lost log entries.
     pub last_lossy_round: u64,
@@ -136,7 +136,7 @@ impl FollowerProgress {
             applied: 0,
             nonce: None,
             is_read_only: false,
-            has_declined: false,
+            has_declined_handover: false,
             eligibility: Eligibility::Eligible,
             last_lossy_round: 0,
             nonce_echo: None,

@@ -15,9 +15,9 @@ use crate::ring::message::{Body, ScrubSpan};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
-/// The numbers of election timeouts for which the leader waits for its own digest, and then for the followers'.
-const OWN_DIGEST_WAIT_TIMEOUTS: u64 = 150;
-const PEER_DIGEST_WAIT_TIMEOUTS: u64 = 4;
+/// How long the leader waits for its own digest, and then for the followers' digests.
+const OWN_DIGEST_WAIT_ELECTION_TIMEOUTS: u64 = 150;
+const PEER_DIGEST_WAIT_ELECTION_TIMEOUTS: u64 = 4;
 
 /// A replica's progress in the current scrub.
 #[derive(Default)]
@@ -43,8 +43,8 @@ pub(super) struct ScrubDigests {
 
 impl Replica {
     pub(super) fn scrub(&mut self) {
-        let deadline_ms =
-            self.now.monotonic_ms + OWN_DIGEST_WAIT_TIMEOUTS * self.options.election_timeout_ms;
+        let deadline_ms = self.now.monotonic_ms
+            + OWN_DIGEST_WAIT_ELECTION_TIMEOUTS * self.options.election_timeout_ms;
         let may_append = self.campaigning_successor().is_none() && !self.is_read_only;
         let is_ready = self.leadership().is_some_and(|leadership| {
             leadership.scrub_digests.is_none() && self.commit >= leadership.term_start
@@ -112,7 +112,7 @@ impl Replica {
         if let Role::Leader(leadership) = &mut self.role {
             if let Some(scrub) = &mut leadership.scrub_digests {
                 scrub.deadline_ms = self.now.monotonic_ms
-                    + PEER_DIGEST_WAIT_TIMEOUTS * self.options.election_timeout_ms;
+                    + PEER_DIGEST_WAIT_ELECTION_TIMEOUTS * self.options.election_timeout_ms;
                 scrub.next = next;
             }
             return self.record_digest(self.me.node, at, digest);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::encode::log_id;
-use super::{RangeStore, span_of};
+use super::{RangeStore, key_span_of};
 use crate::ring::ids::{LogId, RangeId};
 use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
 use trilith_redis::collection::Type;
@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// `Invalid` if this node has no replica of the range, or it is not a data range.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
-        span_of(range)?;
+        key_span_of(range)?;
         let prefix = u16::try_from(range).map_err(|_| backup_error("not a data range"))?;
         let ranges = self.ranges();
         ranges.await_counts().await?;

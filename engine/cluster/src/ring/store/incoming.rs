@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{RangeStore, encode, invalid_error, span_of};
+use super::{RangeStore, encode, invalid_error, key_span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::RangeId;
 use crate::ring::message::SnapshotHeader;
@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             None if number > 0 => return Ok(Some(0)),
             None => {
                 self.try_discard_parts(range).await?;
-                Ingest::new(range, span_of(range)?, id)
+                Ingest::new(range, key_span_of(range)?, id)
             }
         };
         let stored = match ingest.next_part() == Some(number) {

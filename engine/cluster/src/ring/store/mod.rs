@@ -71,7 +71,7 @@ pub use read::ReadResult;
 pub(super) use recreate::recreation_log_id;
 pub use snapshot::RangeSnapshot;
 pub use sweep::SweepCursor;
-pub use trilith_store::db::Ticket;
+pub use trilith_store::db::WalAppendEnd;
 pub use trilith_store::ranges::LocalEntry;
 pub(super) use victims::{ClockHand, Victim};
 
@@ -116,7 +116,7 @@ struct Inner<S: Storage, R: Runtime> {
 }
 
 /// The internal keys that a range spans.
-fn span_of(range: RangeId) -> Result<Span> {
+fn key_span_of(range: RangeId) -> Result<Span> {
     if range < RangeId::from(RANGE_COUNT) || range == META {
         return Ok(trilith_redis::command::span_of(range));
     }
@@ -157,7 +157,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let recovered = live
             .map(encode::recovered_replica)
             .collect::<Result<Vec<_>>>()?;
-        let incoming = ranges.staged_ingests(span_of).await?;
+        let incoming = ranges.staged_ingests(key_span_of).await?;
         let inner = Arc::new(Inner {
             replay: replay::ReplayState::new(&recovered),
             db,
@@ -254,7 +254,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ///
     /// # Errors
     /// `Invalid` if this node lacks that replica. Any other error is permanent: all later appends fail too.
-    pub fn append(&self, range: RangeId, incarnation: LogId, records: &[Record]) -> Result<Ticket> {
+    pub fn append(
+        &self,
+        range: RangeId,
+        incarnation: LogId,
+        records: &[Record],
+    ) -> Result<WalAppendEnd> {
         let operations = records.iter().map(encode::log_operation);
         let operations: Vec<LogOperation> = operations.collect::<Result<_>>()?;
         self.ranges()
@@ -410,7 +415,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let configuration = configuration.encode();
         let mut replacements = Vec::with_capacity(ranges.len());
         for &range in ranges {
-            span_of(range)?;
+            key_span_of(range)?;
             replacements.push(Replacement {
                 range,
                 node: me.node.0,
@@ -435,7 +440,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     async fn try_destroy(&self, range: RangeId) -> Result<()> {
-        let span = span_of(range)?;
+        let span = key_span_of(range)?;
         self.try_discard_parts(range).await?;
         let stored = self.stored_range(range)?;
         let replacement = Replacement {

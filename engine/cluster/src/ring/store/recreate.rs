@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{META_KEY, RangeStore, encode, invalid_error, span_of};
+use super::{META_KEY, RangeStore, encode, invalid_error, key_span_of};
 use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             is_last: true,
         };
         self.try_discard_parts(range).await?;
-        let mut ingest = Ingest::new(range, span_of(range)?, 0);
+        let mut ingest = Ingest::new(range, key_span_of(range)?, 0);
         self.ranges().ingest_part(&mut ingest, &part).await?;
         self.ranges().replace_range(replacement, &ingest).await?;
         Ok(RecoveredReplica {

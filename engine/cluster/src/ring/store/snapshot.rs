@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64_with_seed};
 
-use super::{RangeStore, encode, invalid_error, span_of};
+use super::{RangeStore, encode, invalid_error, key_span_of};
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::message::ScrubSpan;
 use trilith_redis::command::{InternalKeyKind, internal_key_kind};
@@ -53,7 +53,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// `Invalid` if this node has no replica of the range.
     pub async fn open_snapshot(&self, range: RangeId) -> Result<RangeSnapshot<S, R>> {
-        let span = span_of(range)?;
+        let span = key_span_of(range)?;
         let ranges = self.ranges();
         // Holding the apply lock ensures that the pinned state matches the index.
         let applying = ranges.begin_apply().await?;
@@ -85,7 +85,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let start = start.ok_or_else(|| invalid_error("snapshot part requested out of order"))?;
         let bounds = Range {
             start: Some(start),
-            end: span_of(snapshot.range)?.end,
+            end: key_span_of(snapshot.range)?.end,
             reverse: false,
         };
         let mut scan = snapshot.pin.scan(bounds)?;
@@ -131,7 +131,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         snapshot: &RangeSnapshot<S, R>,
         span: &ScrubSpan,
     ) -> Result<(u64, Bytes)> {
-        let range = span_of(snapshot.range)?;
+        let range = key_span_of(snapshot.range)?;
         let start = [&range.start[..RANGE_PREFIX_BYTES], &span.from].concat();
         let bounds = Range {
             start: Some(start.into()),

@@ -8,9 +8,9 @@ use super::keys::data_range_number;
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{ChunkKey, Namespace};
 use trilith_redis::command::{
-    BuildStamp, DATABASES, STAMP_CHUNK, Sweep, deadline_index_bounds, expire_fields_payload,
-    expire_payload, field_deadline_index_bounds, garbage_marker_bounds, prune_payload,
-    pruning_marker_bounds, split_deadline, split_garbage, sweep_payload,
+    BUILD_PROGRESS_CHUNK, BuildProgress, DATABASES, Sweep, deadline_index_bounds,
+    expire_fields_payload, expire_payload, field_deadline_index_bounds, garbage_marker_bounds,
+    prune_payload, pruning_marker_bounds, split_deadline, split_garbage, sweep_payload,
 };
 use trilith_store::db::Range;
 use trilith_store::sorted::SortedMap;
@@ -189,15 +189,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             && let Some(first) = split_garbage(index_key, value)
         {
             index_key.clone_into(start);
-            let sweep = match self.read_build_stamp(first).await? {
-                Some(stamp) if self.key_locks().has_owner(stamp.owner) => continue,
+            let sweep = match self.read_build_progress(first).await? {
+                Some(progress) if self.key_locks().has_owner(progress.owner) => continue,
                 // The value was abandoned while it was being written. Remove its progress record first: until then, a
                 // delayed write could add chunks that this scan would miss.
                 Some(_) => Sweep {
                     database: first.namespace.database,
                     collection: first.collection,
-                    chunks: vec![STAMP_CHUNK],
-                    next_chunk: Some(STAMP_CHUNK + 1),
+                    chunks: vec![BUILD_PROGRESS_CHUNK],
+                    next_chunk: Some(BUILD_PROGRESS_CHUNK + 1),
                 },
                 None => self.chunks_from(first, budget).await?,
             };
@@ -208,13 +208,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(sweeps)
     }
 
-    async fn read_build_stamp(&self, first: ChunkKey) -> Result<Option<BuildStamp>> {
+    async fn read_build_progress(&self, first: ChunkKey) -> Result<Option<BuildProgress>> {
         let key = ChunkKey {
-            chunk: STAMP_CHUNK,
+            chunk: BUILD_PROGRESS_CHUNK,
             ..first
         };
         let chunk = self.db().get(&key.internal_key()).await?;
-        Ok(chunk.as_deref().and_then(BuildStamp::decode))
+        Ok(chunk.as_deref().and_then(BuildProgress::decode))
     }
 
     /// Returns payloads that each free a bounded part of the subtrees that bulk removals have detached from one key.

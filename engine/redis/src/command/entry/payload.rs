@@ -36,7 +36,7 @@ use super::clock_step::CLOCK_STEP_BACK;
 use crate::collection::Limits;
 use crate::command::keyspace::DATABASES;
 use crate::command::{
-    BuildIncrement, BuildStamp, Command, METERED_SINCE, Reply, SEMANTICS, SEMANTICS_0_3,
+    BuildIncrement, BuildProgress, Command, METERED_SINCE, Reply, SEMANTICS, SEMANTICS_0_3,
 };
 pub use maintenance::{
     build_increment_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
@@ -299,7 +299,7 @@ fn read_build_increment<'a>(payload: &Bytes, mut decoder: Decoder<'a>) -> Option
     Some(BuildIncrement {
         database: read_database(&mut decoder)?,
         id: decoder.varint()?,
-        stamp: BuildStamp {
+        progress: BuildProgress {
             owner: decoder.varint()?,
             increment_count: decoder.varint()?,
         },

@@ -4,8 +4,8 @@
 //! script with no effect. The host builds the value from the pinned state under a fresh id, and runs everything again. If
 //! the command then produces the same plan, it *links* the [`BuiltValue`] to its key, which takes one small write.
 //!
-//! Until then the id counts as garbage, so a crash or a failover leaks nothing. Chunk 0 holds a [`BuildStamp`], which
-//! prevents sweeping while its owner is alive. A sweep or flush removes the stamp first, which fails all later increments
+//! Until then the id counts as garbage, so a crash or a failover leaks nothing. Chunk 0 holds a [`BuildProgress`], which
+//! prevents sweeping while its owner is alive. A sweep or flush removes that record first, which fails all later increments
 //! and the link.
 //!
 //! Applying one entry incrementally instead would block the range's log, and in standalone mode every write. Removing
@@ -26,8 +26,8 @@ use crate::command::state::WrittenChunks;
 use crate::command::{Call, Command, parse_integer};
 use crate::double;
 
-/// The number of the chunk that holds the [`BuildStamp`].
-pub const STAMP_CHUNK: u64 = 0;
+/// The number of the chunk that holds the [`BuildProgress`].
+pub const BUILD_PROGRESS_CHUNK: u64 = 0;
 
 /// A pop of up to this many elements fits any quota, because a quota allows for several copies of the largest element.
 const MAX_UNCHECKED_POP_COUNT: i64 = 2;
@@ -95,8 +95,8 @@ pub struct BuiltValue {
     pub fingerprint: u128,
     /// `None` if an element occurred twice, or could not be sorted.
     pub value: Option<ValueBuilder>,
-    /// The stamp after the last increment.
-    pub stamp: BuildStamp,
+    /// The progress after the last increment.
+    pub progress: BuildProgress,
 }
 
 /// The build plans and results exchanged between a host and the commands on its overlay.
@@ -119,21 +119,21 @@ impl BuildState {
     }
 }
 
-/// The owner of a build in progress, and the number of increments stored so far.
+/// A build's progress record: its owner, and the number of increments stored so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BuildStamp {
+pub struct BuildProgress {
     pub owner: u64,
     pub increment_count: u64,
 }
 
-impl BuildStamp {
+impl BuildProgress {
     pub(crate) fn encode(self) -> Bytes {
         [self.owner.to_le_bytes(), self.increment_count.to_le_bytes()]
             .concat()
             .into()
     }
 
-    /// Whether this is the stored stamp of `collection`.
+    /// Whether this is the stored progress of `collection`.
     pub fn is_current(
         self,
         chunks: &dyn Chunks,
@@ -143,7 +143,7 @@ impl BuildStamp {
         let chunk = chunks.find(ChunkKey {
             namespace,
             collection,
-            chunk: STAMP_CHUNK,
+            chunk: BUILD_PROGRESS_CHUNK,
         })?;
         Ok(chunk.as_deref().and_then(Self::decode) == Some(self))
     }
@@ -162,8 +162,8 @@ impl BuildStamp {
 pub struct BuildIncrement {
     pub database: u8,
     pub id: u64,
-    /// The stamp that must be current for the increment to apply.
-    pub stamp: BuildStamp,
+    /// The progress that must be current for the increment to apply.
+    pub progress: BuildProgress,
     pub chunks: ChunkWrites,
 }
 

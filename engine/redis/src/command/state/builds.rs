@@ -13,7 +13,7 @@ use crate::collection::{
     self, Chunks, Merge, Namespace, ReadPages, SavedChanges, Type, ValueBuilder,
 };
 use crate::command::incremental::build::{
-    BuildIncrement, BuildInput, BuildPlan, BuildStamp, STAMP_CHUNK,
+    BUILD_PROGRESS_CHUNK, BuildIncrement, BuildInput, BuildPlan, BuildProgress,
 };
 use crate::command::keyspace::events::{EventKind, SET};
 use crate::command::keyspace::{garbage_key, internal_key, range_meta_key};
@@ -165,7 +165,7 @@ impl State<'_> {
                 BuildInput::Sorted(..) => NOT_A_SCORE,
                 _ => Reply::error("ERR Bad data format"),
             })?;
-            if built.stamp.is_current(self, namespace, builder.id)? {
+            if built.progress.is_current(self, namespace, builder.id)? {
                 self.builds.get_or_insert_default().built.remove(index);
                 return Ok(builder);
             }
@@ -208,7 +208,7 @@ impl State<'_> {
         if let Some(record) = builder.record.clone() {
             if record.is_large {
                 self.remove_marker(namespace.range, &garbage_key(namespace, builder.id))?;
-                saved.chunks.push((STAMP_CHUNK, None));
+                saved.chunks.push((BUILD_PROGRESS_CHUNK, None));
             }
             saved.record = Some(record.clone());
             saved.journal = Placeholder {
@@ -237,18 +237,18 @@ impl State<'_> {
         let database = increment.database;
         let namespace = Namespace { range, database };
         let mut id = increment.id;
-        if increment.stamp.increment_count == 0 {
+        if increment.progress.increment_count == 0 {
             id = self.new_id(range)?;
             self.add_garbage(namespace, id)?;
-        } else if !increment.stamp.is_current(self, namespace, id)? {
+        } else if !increment.progress.is_current(self, namespace, id)? {
             return Ok(0);
         }
-        let stamp = BuildStamp {
-            increment_count: increment.stamp.increment_count.wrapping_add(1),
-            ..increment.stamp
+        let progress = BuildProgress {
+            increment_count: increment.progress.increment_count.wrapping_add(1),
+            ..increment.progress
         };
-        let stamp_chunk = (STAMP_CHUNK, Some(stamp.encode()));
-        let chunks = increment.chunks.iter().cloned().chain([stamp_chunk]);
+        let progress_chunk = (BUILD_PROGRESS_CHUNK, Some(progress.encode()));
+        let chunks = increment.chunks.iter().cloned().chain([progress_chunk]);
         self.put_chunks(namespace, id, chunks);
         Ok(id)
     }

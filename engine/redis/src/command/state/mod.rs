@@ -190,7 +190,7 @@ impl<'a> State<'a> {
         self.database = database;
     }
 
-    /// Takes the search for which the run aborted, if any.
+    /// Takes the pending [`Search`], if the command aborted to request one.
     pub fn take_search(&mut self) -> Option<Box<Search>> {
         self.searches.as_mut()?.requested.take()
     }

@@ -9,7 +9,7 @@ use trilith_store::ranges::WriteOp;
 
 use super::State;
 use crate::collection::{ChunkKey, ChunkWrites, Chunks};
-use crate::command::incremental::build::STAMP_CHUNK;
+use crate::command::incremental::build::BUILD_PROGRESS_CHUNK;
 
 /// The chunks written on an overlay. `None` marks a deleted chunk.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl State<'_> {
         let mut chunks = BTreeMap::new();
         for (key, op) in self.changes.writes() {
             if let Some(key) =
-                ChunkKey::parse(key).filter(|&key| key.chunk != STAMP_CHUNK && filter(key))
+                ChunkKey::parse(key).filter(|&key| key.chunk != BUILD_PROGRESS_CHUNK && filter(key))
             {
                 self.meter.retain(96)?;
                 let bytes = match op {

@@ -232,7 +232,7 @@ impl<'a> Slot<'a> {
         let mut push = |key: &Key, action| self.push(*key, action, accesses);
         match (op, reply) {
             (Op::Get(key), Some(Reply::Value(value))) => {
-                push(key, Expect(self.cell(*key, value.as_ref())))
+                push(key, Expect(self.value_to_cell(*key, value.as_ref())))
             }
             (Op::Set(key, value), None | Some(Reply::Done)) => {
                 push(key, Put(Cell::Register(*value)));
@@ -274,7 +274,7 @@ impl<'a> Slot<'a> {
             }
             (Op::Scan, Some(Reply::Scan(values))) => {
                 for key in self.indexes.keys() {
-                    push(key, Expect(self.cell(*key, values.get(key))));
+                    push(key, Expect(self.value_to_cell(*key, values.get(key))));
                 }
             }
             (Op::Exec { .. }, Some(Reply::Aborted)) => {}
@@ -315,7 +315,7 @@ impl<'a> Slot<'a> {
     }
 
     /// Converts an observed value to a cell. Most lists are prefixes of the longest list, whose digests are precomputed.
-    fn cell(&self, key: Key, value: Option<&Value>) -> Cell {
+    fn value_to_cell(&self, key: Key, value: Option<&Value>) -> Cell {
         if let Some(Value::List(list)) = value
             && let Some(&index) = self.indexes.get(&key)
             && let properties = &self.keys[index as usize]

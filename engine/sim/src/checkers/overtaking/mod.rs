@@ -57,7 +57,7 @@ pub fn check(
     let mut found = SortedMap::new();
     let mut check_read = |read: OpId, key: Key, value: &Value| {
         let pairs = match value {
-            Value::List(elements) => writes.late_elements(key, elements),
+            Value::List(elements) => writes.late_list_writes(key, elements),
             Value::Register(value) if assumptions.has_strong_reads => {
                 Vec::from_iter(writes.late_value(key, *value, read))
             }
@@ -127,7 +127,7 @@ impl<'a> WriteIndex<'a> {
     }
 
     /// Returns the late writes in a list, each paired with a write that it has overtaken.
-    fn late_elements(&self, key: Key, elements: &[u64]) -> Vec<(OpId, OpId)> {
+    fn late_list_writes(&self, key: Key, elements: &[u64]) -> Vec<(OpId, OpId)> {
         let writers = self.writers.get(&key);
         let writer_of = |element| writers?.get(element).copied();
         // Operation IDs are in invocation order.

@@ -187,7 +187,7 @@ impl Client {
         }
     }
 
-    /// Checks a reply against the model. Returns whether the model still describes the keys.
+    /// Checks a reply against the model. Returns false if the model may no longer match the stored keys.
     fn compare(
         &self,
         model: &mut MemoryKeyspace,

@@ -9,7 +9,7 @@ use crate::output::Node;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::collection::{ChunkKey, Namespace, StoredValue, Type, first_field_deadline};
 use trilith_redis::command::{
-    InternalKeyKind, KEYS_PREFIX_BYTES, RangeMeta, STAMP_CHUNK, deadline_index_bounds,
+    BUILD_PROGRESS_CHUNK, InternalKeyKind, KEYS_PREFIX_BYTES, RangeMeta, deadline_index_bounds,
     field_deadline_index_bounds, garbage_marker_bounds, internal_key_kind, pruning_marker_bounds,
     range_meta_key, split_deadline, split_garbage,
 };
@@ -97,8 +97,8 @@ impl Records {
             findings.count(&format!("large {}", key.key_type.name()), 1);
         }
         let chunks = self.chunks.iter();
-        let stamps = chunks.filter(|(key, _)| key.chunk == STAMP_CHUNK);
-        findings.count("incremental build", stamps.count() as u64);
+        let progress_chunks = chunks.filter(|(key, _)| key.chunk == BUILD_PROGRESS_CHUNK);
+        findings.count("incremental build", progress_chunks.count() as u64);
         let pruning = self.within(pruning_marker_bounds(self.range));
         findings.count("incremental removal", pruning.count() as u64);
     }

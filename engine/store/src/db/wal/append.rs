@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::{Content, Entry, Ticket, WalGuard, atomic};
+use super::{Content, Entry, WalAppendEnd, WalGuard, atomic};
 use crate::db::as_rejection;
 use crate::db::context::OnFull;
 use crate::log::LogRecord;
@@ -51,7 +51,7 @@ impl<T> PendingEntry<T> {
 /// The result of an append, including any background work that the caller must start.
 pub struct AppendResult {
     /// The end of the WAL after the append.
-    pub(crate) ticket: Ticket,
+    pub(crate) append_end: WalAppendEnd,
     /// Set if the entry was not logged and has been rolled back.
     pub(crate) rejection: Option<Error>,
     /// Set if the WAL has failed, in which case the caller must run the repair.
@@ -202,7 +202,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         context.counters.log_bytes.store(logged, Relaxed);
         tail.debug_check();
         AppendResult {
-            ticket: tail.end(),
+            append_end: tail.end(),
             rejection,
             repair_cause,
             needs_rotation,

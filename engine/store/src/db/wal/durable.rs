@@ -3,24 +3,24 @@
 //! When the WAL fails, its entries become durable in the WAL that replaces it. To a waiting task, this looks like a slow
 //! disk.
 
-use super::{Tail, Ticket, Wal};
+use super::{Tail, Wal, WalAppendEnd};
 use crate::db::context::Sync;
 use crate::storage::Durability;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
-/// The durability status of the records up to a ticket.
-enum TicketStatus {
+/// The durability status of the records up to the end of an append.
+enum AppendStatus {
     Durable,
-    /// In the current segment, up to this ticket.
-    InCurrent(Ticket),
+    /// In the current segment, up to this position.
+    InCurrent(WalAppendEnd),
     /// In the previous segment, which is being synced.
-    InPrevious(Ticket),
+    InPrevious(WalAppendEnd),
     /// In a segment whose header is not synced yet.
     AwaitingHeader,
     Repairing,
 }
 
-/// The result of waiting for a ticket to become durable.
+/// The result of waiting for an append to become durable.
 pub(crate) enum DurabilityResult {
     Durable,
     /// The WAL is being repaired.
@@ -35,45 +35,47 @@ pub(crate) enum DurabilityResult {
 impl<S: Storage, T> Tail<S, T> {
     /// # Errors
     /// The entry was rolled back, or the WAL has failed permanently.
-    fn status(&self, mut ticket: Ticket) -> Result<TicketStatus> {
-        if let Some(status) = self.status_after_rollback(ticket) {
+    fn status(&self, mut append_end: WalAppendEnd) -> Result<AppendStatus> {
+        if let Some(status) = self.status_after_rollback(append_end) {
             return status;
         }
-        if ticket.epoch < self.last_repair_end.epoch {
-            ticket = self.last_repair_end;
+        if append_end.epoch < self.last_repair_end.epoch {
+            append_end = self.last_repair_end;
         }
         if let Some(error) = &self.fatal_error {
             return Err(error.clone().into_kind(ErrorKind::Unknown));
         }
         if self.is_repairing {
-            return Ok(TicketStatus::Repairing);
+            return Ok(AppendStatus::Repairing);
         }
-        if ticket.position <= self.log.start() {
+        if append_end.position <= self.log.start() {
             // A segment is fully synced before its successor takes over.
             let previous = self.previous.as_ref();
-            return Ok(previous.map_or(TicketStatus::Durable, |_| TicketStatus::InPrevious(ticket)));
+            return Ok(previous.map_or(AppendStatus::Durable, |_| {
+                AppendStatus::InPrevious(append_end)
+            }));
         }
         match self.log.is_buffering() {
-            true => Ok(TicketStatus::AwaitingHeader),
-            false => Ok(TicketStatus::InCurrent(ticket)),
+            true => Ok(AppendStatus::AwaitingHeader),
+            false => Ok(AppendStatus::InCurrent(append_end)),
         }
     }
 
-    /// Returns `None` unless entries were rolled back in the ticket's epoch or a later one.
-    fn status_after_rollback(&self, ticket: Ticket) -> Option<Result<TicketStatus>> {
+    /// Returns `None` unless entries were rolled back in the append's epoch or a later one.
+    fn status_after_rollback(&self, append_end: WalAppendEnd) -> Option<Result<AppendStatus>> {
         let rollback = self.rollback.as_ref()?;
-        if ticket.epoch > rollback.epoch {
+        if append_end.epoch > rollback.epoch {
             return None;
         }
-        if ticket.epoch < rollback.epoch {
+        if append_end.epoch < rollback.epoch {
             let detail = "the WAL was repaired more than once during this write";
             return Some(Err(Error::new(ErrorKind::Unknown, "writing", detail)));
         }
-        if ticket.position <= rollback.kept_upto {
-            return Some(Ok(TicketStatus::Durable));
+        if append_end.position <= rollback.kept_upto {
+            return Some(Ok(AppendStatus::Durable));
         }
         let error = rollback.error.clone();
-        Some(error.map_or(Ok(TicketStatus::Repairing), Err))
+        Some(error.map_or(Ok(AppendStatus::Repairing), Err))
     }
 }
 
@@ -87,45 +89,45 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Waits until everything up to `ticket` has the durability `level`, or the WAL has failed.
+    /// Waits until everything up to `append_end` has the durability `level`, or the WAL has failed.
     ///
     /// # Errors
     /// `Full` if the entry was rolled back; `Unknown` if it may or may not survive.
     pub(crate) async fn wait_durable(
         &self,
-        ticket: Ticket,
+        append_end: WalAppendEnd,
         level: Durability,
     ) -> Result<DurabilityResult> {
-        // Also write the entries appended after the ticket, so that they are applied in the same batches. Not in a browser:
-        // they may be in a later transaction there, which must not roll back this ticket's entries if it runs out of space.
+        // Also write the entries appended later, so that they are applied in the same batches. Not in a browser:
+        // they may be in a later transaction there, which must not roll back this append's entries if it runs out of space.
         let includes_later = level == Durability::Written && !self.context.storage.keeps_reserve();
         loop {
             let wait = {
                 let tail = self.tail.lock();
-                match (tail.status(ticket)?, &tail.previous) {
-                    (TicketStatus::Repairing, _) => return Ok(DurabilityResult::Repairing),
-                    (TicketStatus::AwaitingHeader, _) => None,
-                    (TicketStatus::InCurrent(target), _) if includes_later => {
+                match (tail.status(append_end)?, &tail.previous) {
+                    (AppendStatus::Repairing, _) => return Ok(DurabilityResult::Repairing),
+                    (AppendStatus::AwaitingHeader, _) => None,
+                    (AppendStatus::InCurrent(target), _) if includes_later => {
                         debug_assert!(target.position <= tail.log.end());
                         if target.position <= tail.durable_upto {
                             return Ok(DurabilityResult::Durable);
                         }
                         Some((tail.end(), true, tail.log.persist(tail.log.end(), level)))
                     }
-                    (TicketStatus::InCurrent(target), _) => {
+                    (AppendStatus::InCurrent(target), _) => {
                         Some((target, true, tail.log.persist(target.position, level)))
                     }
-                    (TicketStatus::InPrevious(target), Some(previous)) => {
+                    (AppendStatus::InPrevious(target), Some(previous)) => {
                         Some((target, false, previous.persist(target.position, level)))
                     }
-                    (TicketStatus::Durable | TicketStatus::InPrevious(_), _) => {
+                    (AppendStatus::Durable | AppendStatus::InPrevious(_), _) => {
                         return Ok(DurabilityResult::Durable);
                     }
                 }
             };
             let Some((target, is_current, write)) = wait else {
-                let is_held = |status| matches!(status, TicketStatus::AwaitingHeader);
-                self.wait_while(ticket, is_held).await;
+                let is_held = |status| matches!(status, AppendStatus::AwaitingHeader);
+                self.wait_while(append_end, is_held).await;
                 continue;
             };
             let result = write.await;
@@ -148,26 +150,27 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         }
     }
 
-    /// Waits until the ticket no longer depends on a running repair.
-    pub(crate) async fn await_repair(&self, ticket: Ticket) {
-        let is_repairing = |status| matches!(status, TicketStatus::Repairing);
-        self.wait_while(ticket, is_repairing).await;
+    /// Waits until the append no longer depends on a running repair.
+    pub(crate) async fn await_repair(&self, append_end: WalAppendEnd) {
+        let is_repairing = |status| matches!(status, AppendStatus::Repairing);
+        self.wait_while(append_end, is_repairing).await;
     }
 
-    async fn wait_while(&self, ticket: Ticket, should_wait: fn(TicketStatus) -> bool) {
-        let is_done = || (!self.tail.lock().status(ticket).is_ok_and(should_wait)).then_some(());
+    async fn wait_while(&self, append_end: WalAppendEnd, should_wait: fn(AppendStatus) -> bool) {
+        let is_done =
+            || (!self.tail.lock().status(append_end).is_ok_and(should_wait)).then_some(());
         self.context.wait_until(is_done).await;
     }
 
     /// Returns the end of the WAL, or `None` if everything is synced.
-    pub(crate) fn unsynced(&self) -> Option<Ticket> {
+    pub(crate) fn unsynced(&self) -> Option<WalAppendEnd> {
         let tail = self.tail.lock();
         (tail.log.synced_upto() < tail.log.end() || tail.is_repairing).then(|| tail.end())
     }
 
-    /// Whether entries of the ticket's epoch were rolled back.
-    pub(crate) fn was_rolled_back(&self, ticket: Ticket) -> bool {
+    /// Whether entries of the append's epoch were rolled back.
+    pub(crate) fn was_rolled_back(&self, append_end: WalAppendEnd) -> bool {
         let tail = self.tail.lock();
-        (tail.rollback.as_ref()).is_some_and(|rollback| rollback.epoch == ticket.epoch)
+        (tail.rollback.as_ref()).is_some_and(|rollback| rollback.epoch == append_end.epoch)
     }
 }

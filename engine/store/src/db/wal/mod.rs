@@ -38,7 +38,7 @@ const RETAINED_QUEUE_CAPACITY: usize = 16 << 10;
 /// The WAL position at the end of an append. Once it is durable, so is everything before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 #[must_use = "what was appended is not durable until it has been awaited"]
-pub struct Ticket {
+pub struct WalAppendEnd {
     pub(crate) epoch: u64,
     pub(crate) position: u64,
 }
@@ -90,7 +90,7 @@ struct Tail<S: Storage, T> {
     position_at_open: u64,
     epoch: u64,
     /// The end of the last repair. It covers all entries appended in earlier epochs.
-    last_repair_end: Ticket,
+    last_repair_end: WalAppendEnd,
     rollback: Option<repair::Rollback>,
     is_rotating: bool,
     is_repairing: bool,
@@ -109,8 +109,8 @@ pub(crate) struct WalGuard<'a, S: Storage, R, T> {
 }
 
 impl<S: Storage, T> Tail<S, T> {
-    fn end(&self) -> Ticket {
-        Ticket {
+    fn end(&self) -> WalAppendEnd {
+        WalAppendEnd {
             epoch: self.epoch,
             position: self.log.end(),
         }
@@ -153,7 +153,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             durable_upto: 0,
             position_at_open: 0,
             epoch: 0,
-            last_repair_end: Ticket::default(),
+            last_repair_end: WalAppendEnd::default(),
             rollback: None,
             is_rotating: false,
             is_repairing: false,
@@ -276,8 +276,8 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
 }
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
-    /// Returns a ticket that covers everything appended so far.
-    pub(crate) fn end(&self) -> Ticket {
+    /// Returns the end of everything appended so far.
+    pub(crate) fn end(&self) -> WalAppendEnd {
         self.tail.end()
     }
 
@@ -294,9 +294,9 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.is_repairing
     }
 
-    /// Whether the log has not failed since the ticket was issued.
-    pub(crate) fn is_intact_since(&self, ticket: Ticket) -> bool {
-        self.tail.epoch == ticket.epoch && !self.tail.is_repairing
+    /// Whether the log has not failed since the append.
+    pub(crate) fn is_intact_since(&self, append_end: WalAppendEnd) -> bool {
+        self.tail.epoch == append_end.epoch && !self.tail.is_repairing
     }
 
     /// Fails if a WAL repair has failed permanently.

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use super::{Segment, Tail, Ticket, Wal, WalGuard};
+use super::{Segment, Tail, Wal, WalAppendEnd, WalGuard};
 use crate::db::context::OnFull;
 use crate::log::{HEADER_BYTES, SegmentWriter};
 use crate::sorted::SortedSet;
@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
         tail.durable_upto = log.synced_upto();
         tail.epoch += 1;
-        tail.last_repair_end = Ticket {
+        tail.last_repair_end = WalAppendEnd {
             epoch: tail.epoch,
             position: log.end(),
         };

@@ -1,6 +1,6 @@
 //! Resumes a node's WAL after it was [truncated](super::Wal::truncate). Positions after the truncation point are reused.
 
-use super::{Content, PendingEntry, Ticket, WalGuard};
+use super::{Content, PendingEntry, WalAppendEnd, WalGuard};
 use crate::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
@@ -38,15 +38,15 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.durable_upto >= self.tail.last_repair_end.position
     }
 
-    /// Returns a position at or after all entries that `ticket` covers, or `None` during a repair, which may move them.
-    pub(crate) fn position_of(&self, ticket: Ticket) -> Option<u64> {
-        (!self.tail.is_repairing).then(|| ticket.max(self.tail.last_repair_end).position)
+    /// Returns a position at or after all entries that `append_end` covers, or `None` during a repair, which may move them.
+    pub(crate) fn position_of(&self, append_end: WalAppendEnd) -> Option<u64> {
+        (!self.tail.is_repairing).then(|| append_end.max(self.tail.last_repair_end).position)
     }
 
-    /// Like [`Self::position_of`], for a ticket that is durable.
-    pub(crate) fn durable_position_of(&self, ticket: Ticket) -> u64 {
-        match ticket.epoch == self.tail.epoch {
-            true => ticket.position,
+    /// Like [`Self::position_of`], for an append that is durable.
+    pub(crate) fn durable_position_of(&self, append_end: WalAppendEnd) -> u64 {
+        match append_end.epoch == self.tail.epoch {
+            true => append_end.position,
             false => self.tail.durable_upto,
         }
     }

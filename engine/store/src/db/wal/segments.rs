@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{Segment, Ticket, Wal, WalGuard};
+use super::{Segment, Wal, WalAppendEnd, WalGuard};
 use crate::log::{HEADER_BYTES, SegmentEnd, SegmentStart, SegmentWriter};
 use crate::lsm::manifest::LogPosition;
 use crate::storage::Durability;
@@ -56,9 +56,9 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         })
     }
 
-    /// The ticket up to which the WAL is durable.
-    pub(crate) fn durable(&self) -> Ticket {
-        Ticket {
+    /// The position up to which the WAL is durable.
+    pub(crate) fn durable(&self) -> WalAppendEnd {
+        WalAppendEnd {
             epoch: self.tail.epoch,
             position: self.tail.durable_upto,
         }

@@ -153,7 +153,7 @@ impl<R: Reader> Table<R> {
         trace: &mut T,
     ) -> Result<Option<TableRecord>> {
         let table = &*self.0;
-        let lookup = table.lookup(hash, key, max_seq);
+        let lookup = table.new_lookup(hash, key, max_seq);
         let mut next = table.begin(&lookup, trace)?;
         loop {
             let request = match next {
@@ -177,7 +177,7 @@ impl<R: Reader> Table<R> {
         trace: &mut T,
     ) -> Option<Result<Option<TableRecord>>> {
         let table = &*self.0;
-        let lookup = table.lookup(hash, key, max_seq);
+        let lookup = table.new_lookup(hash, key, max_seq);
         let mut next = table.begin(&lookup, trace);
         loop {
             let request = match next {
@@ -240,7 +240,7 @@ impl<R: Reader> TableInner<R> {
     /// Subtracts the table's sequence offset from `max_seq`. A shifted table has no record at 0, so a lookup from before
     /// the offset finds nothing.
     #[inline]
-    fn lookup<'a>(&self, hash: u64, key: &'a [u8], max_seq: u64) -> Lookup<'a> {
+    fn new_lookup<'a>(&self, hash: u64, key: &'a [u8], max_seq: u64) -> Lookup<'a> {
         let max_seq = max_seq.saturating_sub(self.seq_offset);
         Lookup { hash, key, max_seq }
     }

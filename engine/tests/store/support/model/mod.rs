@@ -36,7 +36,7 @@ pub trait World {
     /// Returns the runtime of the current process.
     fn runtime(&self) -> Self::Runtime;
     /// Ends the current process, whether or not it closed the store, and starts a new one.
-    fn next_process(&mut self);
+    fn simulate_restart(&mut self);
     /// Returns an empty checkpoint destination, and a storage for opening the checkpoint.
     fn checkpoint_target(&mut self) -> (<Self::Storage as Storage>::Place, Self::Storage);
     /// Advances time by at most about `time`.
@@ -102,7 +102,7 @@ type TrackedSnapshot<S, R, L> = (Snapshot<S, R, L>, Oracle, (u64, u64));
 pub struct Run<W: World, T: Subject<W::Storage, W::Runtime>> {
     world: W,
     sync: Sync,
-    /// `None` between two processes.
+    /// The open store; `None` during a restart.
     store: Option<T>,
     oracle: Oracle,
     snapshots: Vec<TrackedSnapshot<W::Storage, W::Runtime, T::Layer>>,
@@ -340,7 +340,7 @@ impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
         }
         self.record_coverage();
         self.store = None;
-        self.world.next_process();
+        self.world.simulate_restart();
         let opening = T::open(
             self.world.storage(),
             self.world.runtime(),

@@ -69,7 +69,7 @@ impl World for WebWorld {
         WebRuntime
     }
 
-    fn next_process(&mut self) {
+    fn simulate_restart(&mut self) {
         if let Some(storage) = self.open_storage.take() {
             storage.abandon();
         }

@@ -10,7 +10,7 @@ use super::open::{self, OpenedStore};
 use super::response::{into_replies, into_reply};
 use super::{
     BlockedStats, Client, CommandBatch, Components, Consistency, DataLimit, DriverOptions,
-    DriverStats, Failure, Op, Permit, RangeStatus, Service, Transport, View,
+    DriverStats, Failure, Op, PermissionCheck, RangeStatus, Service, Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
@@ -202,14 +202,14 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
 
     /// Like [`execute`](Self::execute), but may stop early to limit the memory that replies use. At least the first command
     /// runs. The rest stay in `batch`, and must be resubmitted before any other command from the client.
-    pub async fn execute_some(
+    pub async fn execute_prefix(
         &self,
         batch: &mut CommandBatch,
         consistency: Consistency,
         client: &dyn Client,
     ) -> Vec<Reply> {
         let dispatcher = &self.inner.dispatcher;
-        let responses = dispatcher.execute_some(batch, consistency, Some(client));
+        let responses = dispatcher.execute_prefix(batch, consistency, Some(client));
         into_replies(responses.await)
     }
 
@@ -245,16 +245,18 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         blocking.execute(command, consistency, None, cancel).await
     }
 
-    /// Like [`execute_blocking`](Self::execute_blocking), but pops no element once `permit` denies the command.
+    /// Like [`execute_blocking`](Self::execute_blocking), but pops no element once `permission_check` denies the command.
     pub async fn execute_blocking_with(
         &self,
         command: Command,
         consistency: Consistency,
-        permit: Arc<dyn Permit>,
+        permission_check: Arc<dyn PermissionCheck>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        let (blocking, permit) = (&self.inner.blocking, Some(permit));
-        blocking.execute(command, consistency, permit, cancel).await
+        let (blocking, permission_check) = (&self.inner.blocking, Some(permission_check));
+        blocking
+            .execute(command, consistency, permission_check, cancel)
+            .await
     }
 
     /// Statistics of this node's blocked clients.
@@ -264,13 +266,15 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
 
     /// Serves a read synchronously if the data is in memory and no other node is needed. Otherwise returns false and writes
     /// nothing.
-    pub fn execute_now(
+    pub fn try_execute_sync(
         &self,
         command: &Command,
         consistency: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        self.inner.dispatcher.execute_now(command, consistency, out)
+        self.inner
+            .dispatcher
+            .try_execute_sync(command, consistency, out)
     }
 
     /// Sets whether expired keys are removed automatically, which is the default. Clients do not see them either way.
@@ -368,8 +372,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Whether some of the data has not been measured yet.
-    pub fn is_measuring(&self) -> bool {
-        self.inner.eviction.is_measuring()
+    pub fn is_measuring_data_size(&self) -> bool {
+        self.inner.eviction.is_measuring_data_size()
     }
 
     /// Whether the data exceeds the limit and the policy has nothing to evict. The host then rejects writes that add data.

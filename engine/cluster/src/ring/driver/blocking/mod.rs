@@ -25,8 +25,8 @@ use trilith_redis::Mode;
 use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, WaitSource};
 use trilith_store::{Runtime, Storage};
 
-use queues::{BlockedStats, Permit, Request};
-use waiters::{QueuePass, QueueTicket, Waiters};
+use queues::{BlockedStats, PermissionCheck, Request};
+use waiters::{QueuePass, QueueRegistration, Waiters};
 
 /// Longer timeouts (over thirty years) are treated as infinite, as they could overflow a host's clock.
 const MAX_TIMEOUT_MS: u64 = 1 << 40;
@@ -68,7 +68,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         &self,
         command: Command,
         consistency: Consistency,
-        permit: Option<Arc<dyn Permit>>,
+        permission_check: Option<Arc<dyn PermissionCheck>>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
         let Some(mut wait) = BlockingCommand::from_command(&command) else {
@@ -90,22 +90,25 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             command: Arc::clone(&wait),
             consistency,
             since_ms: self.env.now_ms(),
-            permit,
+            permission_check,
         };
-        let ticket = self.waiters.join(request.clone());
+        let registration = self.waiters.join(request.clone());
         let mut cancel = pin!(cancel);
-        if let Some(reply) = self.first_attempt(&request, &ticket, cancel.as_mut()).await {
+        if let Some(reply) = self
+            .first_attempt(&request, &registration, cancel.as_mut())
+            .await
+        {
             return reply;
         }
-        ticket.begin_waiting();
+        registration.begin_waiting();
         let end = pin!(async {
             let timeout = self.sleep_until_timeout(start, wait.timeout_ms);
             let cancelled = run_until(cancel, timeout).await.err();
             cancelled.unwrap_or(Reply::NullArray)
         });
-        let result = self.run_passes(&ticket, consistency, end).await;
-        let was_announced = ticket.is_announced();
-        let reply = ticket.leave().await;
+        let result = self.run_queue_passes(&registration, consistency, end).await;
+        let was_announced = registration.is_announced();
+        let reply = registration.leave().await;
         if was_announced {
             self.announce_waiters();
         }
@@ -136,7 +139,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     async fn first_attempt(
         &self,
         request: &Request,
-        ticket: &QueueTicket<'_>,
+        registration: &QueueRegistration<'_>,
         cancel: Pin<&mut impl Future<Output = Reply>>,
     ) -> Option<Reply> {
         let (wait, consistency) = (&request.command, request.consistency);
@@ -146,7 +149,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
             let lengths = self.read(probes, consistency).await;
             let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
                 let supply = wait.source.clients_to_wake(std::slice::from_ref(length));
-                ticket.has_spare_element(*position, supply, request.since_ms) || length.is_error()
+                registration.has_spare_element(*position, supply, request.since_ms)
+                    || length.is_error()
             })?;
             if length.is_error() {
                 return Some(length);
@@ -167,13 +171,13 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     }
 
     /// Serves each ready queue in which this client is the first idle one, until the client has a reply or `end` completes.
-    async fn run_passes(
+    async fn run_queue_passes(
         &self,
-        ticket: &QueueTicket<'_>,
+        registration: &QueueRegistration<'_>,
         consistency: Consistency,
         mut end: Pin<&mut impl Future<Output = Reply>>,
     ) -> Result<(), Reply> {
-        while let Some(mut pass) = run_until(end.as_mut(), ticket.next_pass()).await? {
+        while let Some(mut pass) = run_until(end.as_mut(), registration.next_pass()).await? {
             let queue = &pass.queue;
             // Retry a probe that another node serves: its state may be stale, and polling may stop before the next probe.
             let may_be_stale = !self.applies_locally(queue.range);

@@ -33,7 +33,7 @@ pub struct BlockedStats {
 }
 
 /// Decides whether a blocked client may still be served: its permissions can change while it waits.
-pub trait Permit: Debug + MaybeSend + MaybeSync {
+pub trait PermissionCheck: Debug + MaybeSend + MaybeSync {
     /// Returns the reply that ends the wait if the command is no longer permitted. Called before each attempt, from any
     /// task.
     fn denial(&self) -> Option<Reply>;
@@ -77,13 +77,13 @@ pub(super) struct Request {
     pub(super) consistency: Consistency,
     /// The arrival time, by the monotonic clock.
     pub(super) since_ms: u64,
-    pub(super) permit: Option<Arc<dyn Permit>>,
+    pub(super) permission_check: Option<Arc<dyn PermissionCheck>>,
 }
 
 impl Request {
     /// Returns the error reply if the command is no longer permitted. Must not be called while the queues are locked.
     pub(super) fn denial(&self) -> Option<Reply> {
-        self.permit.as_ref()?.denial()
+        self.permission_check.as_ref()?.denial()
     }
 }
 
@@ -245,7 +245,7 @@ impl Queues {
     }
 
     /// Returns how many of a key's elements local clients may pop. The rest are reserved for older clients on other nodes.
-    pub(super) fn local_share(&mut self, id: &QueueId, supply: usize, now_ms: u64) -> usize {
+    pub(super) fn local_pop_limit(&mut self, id: &QueueId, supply: usize, now_ms: u64) -> usize {
         if supply == 0 {
             self.remote_waiters.on_empty(id);
             return 0;

@@ -56,7 +56,7 @@ impl Waiters {
     }
 
     /// Puts a client at the end of its keys' queues.
-    pub(super) fn join(&self, request: Request) -> QueueTicket<'_> {
+    pub(super) fn join(&self, request: Request) -> QueueRegistration<'_> {
         let wait = &request.command;
         let queue_of = |key: &Bytes| QueueId {
             range: self.mode.range_of(key),
@@ -71,7 +71,7 @@ impl Waiters {
             self.by_range[id.range as usize].fetch_add(1, SeqCst);
         }
         let client = self.update(|queues| queues.join(request, Arc::clone(&ids)));
-        QueueTicket {
+        QueueRegistration {
             waiters: self,
             client,
             queues: ids,
@@ -143,19 +143,19 @@ impl KeyspaceListener for Waiters {
     }
 }
 
-/// A client's place in its queues. Dropping the ticket removes the client.
-pub(super) struct QueueTicket<'a> {
+/// A client's position in its queues. Dropping the registration removes the client.
+pub(super) struct QueueRegistration<'a> {
     waiters: &'a Waiters,
     client: ClientId,
     /// The queue for each of the client's keys, in argument order.
     queues: Arc<[QueueId]>,
 }
 
-impl QueueTicket<'_> {
+impl QueueRegistration<'_> {
     /// Whether `elements` in the key at `position` suffice for the waiting clients and this new one.
     pub(super) fn has_spare_element(&self, position: usize, elements: usize, now_ms: u64) -> bool {
         let (mut queues, id) = (self.waiters.queues.lock(), &self.queues[position]);
-        let elements = queues.local_share(id, elements, now_ms);
+        let elements = queues.local_pop_limit(id, elements, now_ms);
         queues.has_fewer_waiters_than(id, elements)
     }
 
@@ -195,7 +195,7 @@ impl QueueTicket<'_> {
     }
 }
 
-impl Drop for QueueTicket<'_> {
+impl Drop for QueueRegistration<'_> {
     fn drop(&mut self) {
         self.waiters.update(|queues| queues.remove(self.client));
         self.waiters.client_count.fetch_sub(1, SeqCst);
@@ -220,7 +220,7 @@ impl QueuePass<'_> {
     /// released, a claimed client can neither leave nor be served from another key.
     pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
         let claimed = self.waiters.update(|queues| {
-            let count = queues.local_share(&self.queue, supply, now_ms);
+            let count = queues.local_pop_limit(&self.queue, supply, now_ms);
             queues.claim(&self.queue, count)
         });
         let (clients, requests) = claimed.into_iter().unzip();
@@ -228,7 +228,7 @@ impl QueuePass<'_> {
         requests
     }
 
-    /// Ends the first claimed client's attempt. Without a reply, the client keeps waiting.
+    /// Ends the oldest attempt in progress. If `reply` is `None`, its client stays blocked.
     pub(super) fn release_next(&mut self, reply: Option<Reply>) {
         let Some(client) = self.claimed.pop_front() else {
             return;

@@ -23,7 +23,7 @@ const MIN_REFRESH_INTERVAL_MS: u64 = 10;
 type LeaderClaims = SortedMap<RangeId, (Term, NodeId)>;
 
 /// Calls a function with each shard's multiplexer, under that shard's lock.
-pub type VisitShards<'a> = &'a dyn Fn(&mut dyn FnMut(&mut ReplicaMux));
+pub type ForEachShard<'a> = &'a dyn Fn(&mut dyn FnMut(&mut ReplicaMux));
 
 /// The state between refreshes of the view.
 #[derive(Default)]
@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     }
 
     /// Gathers the leaders of all ranges, and publishes them to the shards, to clients and to the other members.
-    pub fn refresh_view(&self, visit_shards: VisitShards<'_>) {
+    pub fn refresh_view(&self, visit_shards: ForEachShard<'_>) {
         let mut published = self.leaders.published.lock();
         let (map, now_ms) = (self.map(), self.env.now_ms());
         self.leaders.refreshed_ms.store(now_ms, SeqCst);

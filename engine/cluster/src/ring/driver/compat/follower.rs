@@ -42,7 +42,7 @@ pub struct FollowerScripts<S: Storage, R: Runtime> {
     proposer: Arc<Proposer<S, R>>,
     watches: Arc<Watches<S, R>>,
     /// For each range, the number of job batches that are pausing this node's writes.
-    pauses: Vec<AtomicUsize>,
+    write_pause_counts: Vec<AtomicUsize>,
 }
 
 impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
@@ -58,20 +58,20 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
             logs: Arc::clone(&handles.logs),
             proposer: Arc::clone(proposer),
             watches: Arc::clone(watches),
-            pauses: handles.env.mode.ranges().map(|_| 0.into()).collect(),
+            write_pause_counts: handles.env.mode.ranges().map(|_| 0.into()).collect(),
         }
     }
 
     /// Waits, up to a timeout, while the ranges that `ops` write to are paused for a script's retry.
     pub async fn await_scripts(&self, ops: &[Op<'_>]) {
-        let is_paused = |op: &Op<'_>| self.pauses[op.range as usize].load(Relaxed) > 0;
+        let is_paused = |op: &Op<'_>| self.write_pause_counts[op.range as usize].load(Relaxed) > 0;
         let must_wait = || ops.iter().any(|op| op.is_write() && is_paused(op));
         let deadline_ms = self.env.now_ms() + QUORUM_TIMEOUT_MS;
         self.env.wait_while(deadline_ms, must_wait).await;
     }
 
     /// Whether a command routed to an overlay (a private write buffer) must use [`Self::log_watched`] instead.
-    pub fn must_log(&self, command: &Command) -> bool {
+    pub fn must_log_watched(&self, command: &Command) -> bool {
         !self.cluster.supports_semantics_v4() && command.first_script().is_none()
     }
 
@@ -84,7 +84,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         consistency: Consistency,
     ) -> Response {
         self.await_scripts(&[Op::write(range, Bytes::new())]).await;
-        match self.watches.are_intact(command) {
+        match self.watches.are_keys_unmodified(command) {
             true => {
                 self.proposer
                     .run_on_range(range, command, consistency)
@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
 
     /// Whether the batch must run on this follower. Forwarded jobs never do: their sender has a newer cluster map, and
     /// relies on a receipt in the leader's log entry to learn the outcome.
-    pub fn must_run(&self, batch: JobBatch<'_>, range: RangeId) -> bool {
+    pub fn must_run_on_follower(&self, batch: JobBatch<'_>, range: RangeId) -> bool {
         !self.cluster.supports_semantics_v4()
             && !self.shards.leads(range)
             && batch.0.iter().all(|job| job.origin.is_none())
@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
             return Ok(progress);
         }
         let _turn = executor.lock_queue(batch.first()).await;
-        let pause = PauseGuard(self.pauses.get(range as usize).ok_or(RETRY)?);
+        let pause = PauseGuard(self.write_pause_counts.get(range as usize).ok_or(RETRY)?);
         pause.0.fetch_add(1, Relaxed);
         // A no-op entry as a barrier: once it is applied, so are all in-flight writes.
         let barrier = self.log_conditional(range, conditional_payload(&[], None), 0);

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use crate::ring::driver::Response;
 use trilith_redis::command::{Command, Task};
 
-/// Commands for [`Driver::execute_some`](crate::ring::driver::Driver::execute_some), which removes them as they complete.
+/// Commands for [`Driver::execute_prefix`](crate::ring::driver::Driver::execute_prefix), which removes completed ones.
 #[derive(Default)]
 pub struct CommandBatch {
     pub(super) commands: Vec<Command>,

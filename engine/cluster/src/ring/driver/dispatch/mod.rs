@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
 
     /// Serves a read synchronously if the data is in memory. Otherwise returns false and writes nothing.
     #[inline]
-    pub fn execute_now(
+    pub fn try_execute_sync(
         &self,
         command: &Command,
         consistency: Consistency,
@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     pub async fn execute(&self, commands: Vec<Command>, consistency: Consistency) -> Vec<Response> {
-        (self.execute_some(&mut commands.into_iter().collect(), consistency, None)).await
+        (self.execute_prefix(&mut commands.into_iter().collect(), consistency, None)).await
     }
 
     /// Creates the batch for a newly connected client.
@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     /// Executes a batch's commands and removes them from it. With a `client`, it may stop early once the replies are large.
-    pub async fn execute_some(
+    pub async fn execute_prefix(
         &self,
         batch: &mut CommandBatch,
         mut consistency: Consistency,

@@ -153,7 +153,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             } else if let Some(scattered) = scattered.next() {
                 let indexes = next_part..next_part + scattered.parts.len();
                 next_part = indexes.end;
-                match self.part_ops(scattered, consistency.author) {
+                match self.per_slot_ops(scattered, consistency.author) {
                     Ok(parts) => {
                         ops.extend(indexes.zip(parts).map(|(index, op)| Op { index, ..op }))
                     }
@@ -165,10 +165,10 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             self.logs.solo.await_clock_step_back(&ops).await;
         }
         if !self.cluster.supports_semantics_v4() {
-            Box::pin(self.executor.compat.await_scripts(&ops)).await;
+            Box::pin(self.executor.follower_scripts.await_scripts(&ops)).await;
         }
         self.proposer.run(ops, consistency, caller, backlog).await;
-        let mut parts = backlog.take_parts().into_iter();
+        let mut parts = backlog.take_per_slot_responses().into_iter();
         for scattered in &all_scattered {
             let (index, parts) = (scattered.index, parts.by_ref().take(scattered.parts.len()));
             backlog.responses[first + index] = scattered.gather(&commands[index], parts.collect());
@@ -177,7 +177,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
     }
 
     /// Builds the operations for a scattered command's parts. If one part is rejected, none runs.
-    fn part_ops<'a>(
+    fn per_slot_ops<'a>(
         &self,
         command: &'a ScatteredCommand,
         author: Option<Author>,

@@ -25,7 +25,7 @@ const RESCAN_INTERVAL_FACTOR: u64 = 10;
 /// The cursor of the search for eviction victims.
 pub struct Evictor {
     pub policy: EvictionPolicy,
-    hand: ClockHand,
+    clock_hand: ClockHand,
     /// For `volatile-ttl`: the expiry time to resume at, and when to scan again for keys that expire earlier.
     resume_expiry_ms: u64,
     rescan_at_ms: u64,
@@ -35,7 +35,7 @@ impl Evictor {
     pub fn new(policy: EvictionPolicy, seed: u64) -> Self {
         Self {
             policy,
-            hand: ClockHand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
+            clock_hand: ClockHand::new(policy.is_volatile(), policy.access_order().is_some(), seed),
             resume_expiry_ms: 0,
             rescan_at_ms: 0,
         }
@@ -81,7 +81,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             let mut victims = self.select_victims(evictor, &namespaces, count).await?;
             victims.truncate(self.count_victims_needed(&victims, bytes).await?);
             if victims.is_empty() && !namespaces.is_empty() {
-                empty_passes += u32::from(evictor.hand.is_at_start());
+                empty_passes += u32::from(evictor.clock_hand.is_at_start());
             } else if !victims.is_empty() && self.logs.log_cleanup_ops(eviction_ops(victims)).await
             {
                 empty_passes = 0;
@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
     ) -> Result<Vec<Victim>> {
         let (store, start_ms) = (&self.env.store, self.env.now_ms());
         if evictor.policy != EvictionPolicy::VolatileTtl {
-            let hand = &mut evictor.hand;
+            let hand = &mut evictor.clock_hand;
             return store.sample_victims(namespaces, hand, count).await;
         }
         if start_ms >= evictor.rescan_at_ms {

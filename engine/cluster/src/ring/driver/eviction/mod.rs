@@ -40,7 +40,7 @@ pub struct Eviction<S: Storage, R: Runtime> {
     logs: Arc<Logs<S, R>>,
     max_bytes: AtomicU64,
     policy: AtomicU8,
-    is_measuring: AtomicBool,
+    is_measuring_data_size: AtomicBool,
     is_evicting: AtomicBool,
     is_compacting: AtomicBool,
     /// Whether eviction has run out of candidates since the data was last within the limit. It stays set so that a trickle
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
             logs: Arc::clone(&handles.logs),
             max_bytes: handles.env.options.data_limit.bytes.into(),
             policy: (handles.env.options.data_limit.policy as u8).into(),
-            is_measuring: false.into(),
+            is_measuring_data_size: false.into(),
             is_evicting: false.into(),
             is_compacting: false.into(),
             is_out_of_victims: false.into(),
@@ -93,8 +93,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         self.enforce();
     }
 
-    pub fn is_measuring(&self) -> bool {
-        self.is_measuring.load(SeqCst)
+    pub fn is_measuring_data_size(&self) -> bool {
+        self.is_measuring_data_size.load(SeqCst)
     }
 
     #[inline]
@@ -170,7 +170,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let ranges: Vec<u16> = (0..self.env.mode.range_count())
             .filter(|&range| sizes.range_size(range).is_none())
             .collect();
-        if ranges.is_empty() || self.is_measuring.swap(true, SeqCst) {
+        if ranges.is_empty() || self.is_measuring_data_size.swap(true, SeqCst) {
             return;
         }
         let this = Arc::clone(self);
@@ -189,7 +189,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
                 tracing::warn!(%error, "cannot measure the data for max-data");
                 this.env.sleep_ms(RETRY_DELAY_MS).await;
             }
-            this.is_measuring.store(false, SeqCst);
+            this.is_measuring_data_size.store(false, SeqCst);
         });
     }
 
@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         let growth = stored.saturating_sub(self.post_compaction_bytes.fetch_min(stored, SeqCst));
         if stored <= percent(target, COMPACTION_TRIGGER_PERCENT)
             || growth < (target / 16).max(MIN_DEAD_BYTES)
-            || self.is_measuring.load(SeqCst)
+            || self.is_measuring_data_size.load(SeqCst)
             || self.is_compacting.swap(true, SeqCst)
         {
             return;

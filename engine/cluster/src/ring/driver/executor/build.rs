@@ -10,8 +10,8 @@ use trilith_redis::collection::{
     StoredValue, Type, ValueBuilder,
 };
 use trilith_redis::command::{
-    BuildIncrement, BuildInput, BuildPlan, BuildStamp, BuiltValue, ListOrder, Reply, STAMP_CHUNK,
-    WrittenChunks, build_increment_payload, internal_key,
+    BUILD_PROGRESS_CHUNK, BuildIncrement, BuildInput, BuildPlan, BuildProgress, BuiltValue,
+    ListOrder, Reply, WrittenChunks, build_increment_payload, internal_key,
 };
 use trilith_store::abort::Abort;
 use trilith_store::db::{Pin, SortedRecords, Sorter};
@@ -50,7 +50,7 @@ struct Builder<'a, S: Storage, R: Runtime> {
     written: WrittenChunks,
     sources: Vec<(Namespace, Bytes)>,
     value: ValueBuilder,
-    stamp: BuildStamp,
+    progress: BuildProgress,
 }
 
 /// Builds large result values on this node, over several log entries.
@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
                 record: None,
                 len: 0,
             },
-            stamp: BuildStamp {
+            progress: BuildProgress {
                 owner,
                 increment_count: 0,
             },
@@ -115,7 +115,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
         Ok(BuiltValue {
             fingerprint: plan.fingerprint,
             value,
-            stamp: builder.stamp,
+            progress: builder.progress,
         })
     }
 }
@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let mut next = Some(ChunkKey {
             namespace,
             collection: header.id().unwrap_or(0),
-            chunk: STAMP_CHUNK + 1,
+            chunk: BUILD_PROGRESS_CHUNK + 1,
         });
         while let Some(first) = next.take() {
             // A scan pins memtables in memory, so it must not stay open while an append waits for a flush.
@@ -291,7 +291,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let pin = ranges.pin();
         let chunks = (ranges.reader(pin.seq()))
             .run(|chunks| {
-                let is_current = self.stamp.is_current(chunks, namespace, self.value.id)?;
+                let is_current = self.progress.is_current(chunks, namespace, self.value.id)?;
                 is_current.then(|| increment(chunks)).transpose()
             })
             .await?;
@@ -306,7 +306,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let payload = build_increment_payload(&BuildIncrement {
             database,
             id: self.value.id,
-            stamp: self.stamp,
+            progress: self.progress,
             chunks,
         });
         let op = Op::write(range.into(), payload);
@@ -316,10 +316,10 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             Err(Failure::Unknown) => return Err(BuildError::Invalidated),
             error => return Err(BuildError::Failed(into_reply(error))),
         }
-        self.stamp.increment_count += 1;
+        self.progress.increment_count += 1;
         // Check the source keys often at first, when writes that were in flight before the key lock was taken are
         // applied.
-        let must_check = self.stamp.increment_count.is_power_of_two();
+        let must_check = self.progress.increment_count.is_power_of_two();
         match must_check && Box::pin(self.has_source_changed()).await? {
             true => Err(BuildError::Invalidated),
             false => Ok(()),
@@ -330,7 +330,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
     async fn yield_and_check(&self) -> Result<(), BuildError> {
         let BuildRunner { env, shards, .. } = self.runner;
         env.runtime.breathe().await;
-        let may_continue = env.store.key_locks().has_owner(self.stamp.owner)
+        let may_continue = env.store.key_locks().has_owner(self.progress.owner)
             && shards.leads(self.value.context.namespace.range.into())
             && env.stop_reason().is_none();
         may_continue.then_some(()).ok_or(BuildError::Invalidated)

@@ -34,8 +34,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 let run = self.run(batch, self.env.runtime.wall_ms(), None).await;
                 run.map(|output| output.progress).map_err(JobError::from)
             }
-            KeyScope::Range(range) if self.compat.must_run(batch, range) => {
-                Box::pin(self.compat.run(self, batch, range)).await
+            KeyScope::Range(range) if self.follower_scripts.must_run_on_follower(batch, range) => {
+                Box::pin(self.follower_scripts.run(self, batch, range)).await
             }
             scope => {
                 let log = self.logs.select(scope == KeyScope::All);
@@ -167,8 +167,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let Some(read_set) = &output.read_set else {
             return Ok(now.is_unchanged_since(start));
         };
-        let are_intact = |command| self.watches.are_intact(command);
-        if batch.0.iter().any(|job| job.is_finished()) || !batch.commands().all(are_intact) {
+        let are_keys_unmodified = |command| self.watches.are_keys_unmodified(command);
+        if batch.0.iter().any(|job| job.is_finished()) || !batch.commands().all(are_keys_unmodified)
+        {
             return Ok(false);
         }
         let mut overlay = self.env.store.overlay();

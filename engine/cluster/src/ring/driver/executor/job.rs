@@ -54,7 +54,7 @@ pub struct Job {
     /// The forwarding node, if that node will look for the job's result in the log should the leader fail.
     pub origin: Option<CallOrigin>,
     pub deadline: Deadline,
-    pub slow: Mutex<SlowJob>,
+    pub slow: Mutex<SlowJobState>,
     /// Scan results gathered concurrently with other writes, for reuse by the run that blocks them.
     pub scans: Mutex<ScanCache>,
     pub searches: Mutex<SearchResults>,
@@ -74,7 +74,7 @@ pub struct Progress {
 
 /// The state that a long-running job keeps across reruns.
 #[derive(Default)]
-pub struct SlowJob {
+pub struct SlowJobState {
     /// The owner ID of the job's lock on its source keys, assigned when it first builds a large value.
     pub owner: Option<u64>,
     /// The random seed, shared by all runs so that they compute the same plans for large values.

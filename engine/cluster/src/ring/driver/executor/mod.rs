@@ -64,7 +64,7 @@ pub struct Executor<S: Storage, R: Runtime> {
     watches: Arc<Watches<S, R>>,
     pages: Arc<RemotePages<S, R>>,
     pub key_locks: KeyLocks<S, R>,
-    pub compat: FollowerScripts<S, R>,
+    pub follower_scripts: FollowerScripts<S, R>,
     build_runner: Arc<BuildRunner<S, R>>,
     build_slots: Semaphore,
     /// One queue per range, and a final one for jobs that span all ranges.
@@ -90,7 +90,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             watches: Arc::clone(watches),
             pages: Arc::clone(pages),
             key_locks: KeyLocks::new(handles),
-            compat: FollowerScripts::new(handles, proposer, watches),
+            follower_scripts: FollowerScripts::new(handles, proposer, watches),
             build_slots: Semaphore::new(build::MAX_CONCURRENT_BUILDS),
             build_runner: Arc::new(BuildRunner::new(handles, proposer)),
             queues: Vec::from_iter(
@@ -131,8 +131,11 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     job.iter().for_each(|_| buffer.push(Err(failure.clone())));
                     Ok(Progress::default())
                 }
-                (Ok(KeyScope::Range(range)), _) if self.compat.must_log(first) => {
-                    let logged = Box::pin(self.compat.log_watched(range, first, consistency));
+                (Ok(KeyScope::Range(range)), _)
+                    if self.follower_scripts.must_log_watched(first) =>
+                {
+                    let logged =
+                        Box::pin(self.follower_scripts.log_watched(range, first, consistency));
                     buffer.push(logged.await);
                     Ok(Progress::default())
                 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::Executor;
 use super::job::{Deadline, Job, KeyScope, Progress};
 use crate::ring::driver::Consistency;
-use crate::ring::driver::remote::calls::{ExportedJob, JobResult, Procedure, encode};
+use crate::ring::driver::remote::calls::{CallPayload, ExportedJob, JobResult, encode};
 use crate::ring::driver::response::MAX_ATOMIC_BYTES;
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
@@ -34,7 +34,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let _running = slow_script.map(|script| script.mark_running_remotely());
         for with_code in [false, true] {
             let job = match ExportedJob::new(commands, consistency, is_slow, with_code) {
-                Ok(job) => Procedure::Run(job),
+                Ok(job) => CallPayload::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
             let log = &self.logs.replicated;

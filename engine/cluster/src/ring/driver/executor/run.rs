@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let run = |state: &mut State<'_>| {
             self.restore_job_state(job, state);
             let run = |metered: &mut State<'_>| run_with_scans(command, &scans, metered);
-            let reply = match self.watches.are_intact(command) {
+            let reply = match self.watches.are_keys_unmodified(command) {
                 true => state.within_quota(command, run)?,
                 false => Reply::NullArray,
             };
@@ -201,7 +201,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 if progress.is_slow || calls.is_full() || is_late() {
                     break;
                 }
-                if !self.watches.are_intact(command) {
+                if !self.watches.are_keys_unmodified(command) {
                     progress.replies.push(Reply::NullArray);
                     continue;
                 }

@@ -7,7 +7,7 @@ use async_lock::Semaphore;
 
 use super::Executor;
 use super::build::BuildError;
-use super::job::{Dependency, Job, JobBatch, KeyScope, SlowJob};
+use super::job::{Dependency, Job, JobBatch, KeyScope, SlowJobState};
 use super::key_locks::KeyLockGuard;
 use super::run::RunOutput;
 use crate::ring::store::Overlay;
@@ -22,7 +22,7 @@ const MAX_UNUSED_BUILDS: usize = 3;
 /// The increment of the linear backoff after an aborted attempt to build a large value.
 const BACKOFF_MS: u64 = 5;
 
-impl SlowJob {
+impl SlowJobState {
     /// Whether the job waits for other jobs' key locks. It waits only once, to avoid starvation, and never while it holds
     /// a lock, to avoid deadlock.
     pub fn waits_for_key_locks(&self) -> bool {

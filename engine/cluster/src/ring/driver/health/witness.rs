@@ -175,7 +175,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             }
             // The sender has admitted a copy of this data directory, which the other members are about to expel.
             AdmissionVerdict::Copy(_) | AdmissionVerdict::Duplicate(_)
-                if self.is_admitted_incumbent() =>
+                if self.is_recognized_by_peers() =>
             {
                 false
             }
@@ -201,7 +201,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
             && !self.shards.select(&is_only_voter).is_empty()
     }
 
-    fn is_admitted_incumbent(&self) -> bool {
+    fn is_recognized_by_peers(&self) -> bool {
         let me = (self.env.id, self.env.options.health.lineage.current().token);
         self.env.now_ms() >= self.started_ms + COPY_DETECTION_MS
             && (self.cluster.reports().values()).any(|report| report.reaches.contains(&me))

@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         let mut tries = 0;
         loop {
             let mut remote_node = match command.split_database().1 {
-                Command::Scan(scan) => self.remote_issuer(scan.cursor),
+                Command::Scan(scan) => self.remote_cursor_issuer(scan.cursor),
                 _ => None,
             };
             if remote_node.is_none() {

@@ -60,7 +60,7 @@ fn matches_filters(scan: &ScanArgs, key: &[u8], value_type: Type) -> bool {
 
 /// Maps issuer numbers, by which a cursor identifies the node that created it, to members. A number is derived from the
 /// node ID, so it is stable across membership changes. On a collision, the later node takes the next free number.
-fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
+fn cursor_issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
     let mut issuers = SortedMap::new();
     for node in members {
         let mut numbers =
@@ -74,10 +74,10 @@ fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
     /// Returns the remote node that issued a cursor, if that node is reachable and supports resolving forwarded cursors.
-    pub(super) fn remote_issuer(&self, cursor: u64) -> Option<NodeId> {
+    pub(super) fn remote_cursor_issuer(&self, cursor: u64) -> Option<NodeId> {
         let view = self.cluster.view();
         let map = view.map.as_ref().filter(|map| map.semantics >= 4)?;
-        let issuers = issuers(map.members.keys().copied());
+        let issuers = cursor_issuers(map.members.keys().copied());
         let &node = issuers.get(&issuer_of(cursor)?)?;
         // A node without an issuer number would mistake its own cursors for another node's.
         let is_numbered = issuers.values().any(|&other| other == self.env.id);
@@ -85,9 +85,9 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         (is_numbered && !is_own && !view.unreachable.contains(&node)).then_some(node)
     }
 
-    fn own_issuer(&self) -> u64 {
+    fn own_issuer_number(&self) -> u64 {
         let view = self.cluster.view();
-        let issuers = issuers(view.map.iter().flat_map(|map| map.members.keys().copied()));
+        let issuers = cursor_issuers(view.map.iter().flat_map(|map| map.members.keys().copied()));
         let own = issuers.iter().find(|(_, node)| **node == self.env.id);
         own.map_or(self.env.id.0 % SCAN_ISSUERS, |(&number, _)| number)
     }
@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             let start = Position::START;
             let from = if range == first { &position } else { &start };
             if let Some(next) = self.fill_page(&mut page, range.into(), from).await? {
-                let issuer = self.own_issuer();
+                let issuer = self.own_issuer_number();
                 cursor = self.cursors.lock().issue(issuer, range, next);
                 break;
             }

@@ -37,7 +37,7 @@ pub struct ScanCache {
 }
 
 /// The keys that an earlier scan found, and the keys written to its database since.
-struct Candidates {
+struct ScanCandidates {
     found: Vec<Bytes>,
     written: Vec<Bytes>,
 }
@@ -51,7 +51,7 @@ impl ScanCache {
     }
 
     /// Takes the candidate keys of a scan that has run before. In any case, ensures that later writes are recorded.
-    fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<Candidates> {
+    fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<ScanCandidates> {
         let (database, _) = command.split_database();
         let recording = self.written.as_ref();
         let Some(written) = recording.and_then(|keys| keys.lock().in_database(database)) else {
@@ -61,7 +61,7 @@ impl ScanCache {
         };
         let index = self.unused.iter().position(|(scan, _)| scan == command)?;
         let (_, found) = self.unused.remove(index)?;
-        Some(Candidates { found, written })
+        Some(ScanCandidates { found, written })
     }
 
     fn insert(&mut self, command: &Command, reply: &Reply, max_bytes: u64) {
@@ -165,8 +165,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     }
 
     /// Computes a scan's reply from its candidate keys, or returns `None` if they are not sufficient.
-    async fn rescan(&self, command: &Command, candidates: Candidates) -> Result<Option<Reply>> {
-        let Candidates { found, mut written } = candidates;
+    async fn rescan(&self, command: &Command, candidates: ScanCandidates) -> Result<Option<Reply>> {
+        let ScanCandidates { found, mut written } = candidates;
         let bulks = |keys: Vec<Bytes>| Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
         match command.split_database() {
             // `State::finish_scan` drops the keys that no longer exist.

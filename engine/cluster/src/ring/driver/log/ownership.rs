@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::ring::effect::Now;
 use crate::ring::ids::RangeId;
 use crate::ring::replica::Ownership;
-use crate::ring::store::Ticket;
+use crate::ring::store::WalAppendEnd;
 use trilith_redis::slot::RANGE_COUNT;
 
 /// The ranges on the single-replica fast path, indexed by range ID.
@@ -21,8 +21,8 @@ pub struct OwnedRanges {
 
 pub struct OwnedRange {
     pub ownership: Ownership,
-    /// The handle for awaiting the range's last WAL append.
-    pub ticket: Option<Ticket>,
+    /// The end of the range's last WAL append.
+    pub append_end: Option<WalAppendEnd>,
 }
 
 /// The state of a range that can be read without a lock.
@@ -91,8 +91,11 @@ impl OwnedRangesGuard<'_> {
         if let Some(state) = self.atomics.get(range as usize) {
             state.time_ms.store(ownership.time_ms(), Relaxed);
             state.is_stepping_back.store(false, Relaxed);
-            let ticket = None;
-            self.table[range as usize] = Some(OwnedRange { ownership, ticket });
+            let append_end = None;
+            self.table[range as usize] = Some(OwnedRange {
+                ownership,
+                append_end,
+            });
             state.epoch.fetch_add(1, AcqRel);
         }
     }

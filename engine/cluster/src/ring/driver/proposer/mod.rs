@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             // Retries must precede the later operations on their ranges.
             result.retries.append(&mut ops);
             ops = result.retries;
-            ops.retain(|op| !buffer.is_cut_off(op.index));
+            ops.retain(|op| !buffer.is_past_batch_end(op.index));
             if result.has_progressed && !ops.is_empty() {
                 resolver.start_ms = self.env.now_ms();
             } else if result.must_back_off {

@@ -54,7 +54,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
             let is_stale = |at| is_read && self.proposer.is_stale(range, at, self.consistency);
             let resolution = match outcome.filter(|_| !is_read || !retried.contains(&range)) {
                 None => Resolution::RetryNow(op),
-                Some(_) if is_read && buffer.cut_off_if_full(index) => continue,
+                Some(_) if is_read && buffer.end_batch_if_full(index) => continue,
                 Some(Outcome::Done { at, .. }) if is_stale(at) => self.retry_read(Op {
                     next_node: None,
                     ..op

@@ -32,9 +32,9 @@ pub struct ResponseBuffer {
     /// commands.
     group_len: usize,
     /// For each per-slot part of a multi-slot command, the index of that command.
-    part_commands: Vec<usize>,
+    command_index_by_part: Vec<usize>,
     /// The multi-slot command whose parts are being read, and the quota for their replies.
-    part_quota: Option<(usize, ReplyQuota)>,
+    multi_slot_quota: Option<(usize, ReplyQuota)>,
     /// The index of the last command for which a write was submitted.
     last_write_index: usize,
     /// The index of the first command that the caller must resubmit.
@@ -77,12 +77,12 @@ impl ResponseBuffer {
         self.group_start = self.responses.len();
         let len = self.group_start + commands + owners.len();
         self.responses.resize(len, Err(Failure::Unknown));
-        (self.group_len, self.part_commands) = (commands, owners);
-        (self.part_quota, self.last_write_index) = (None, 0);
+        (self.group_len, self.command_index_by_part) = (commands, owners);
+        (self.multi_slot_quota, self.last_write_index) = (None, 0);
     }
 
     /// Removes and returns the responses to the parts of the current group's multi-slot commands.
-    pub fn take_parts(&mut self) -> Vec<Response> {
+    pub fn take_per_slot_responses(&mut self) -> Vec<Response> {
         self.responses.split_off(self.group_start + self.group_len)
     }
 
@@ -112,7 +112,7 @@ impl ResponseBuffer {
 
     fn command_of(&self, operation: usize) -> usize {
         match operation.checked_sub(self.group_len) {
-            Some(part) => self.part_commands[part],
+            Some(part) => self.command_index_by_part[part],
             None => operation,
         }
     }
@@ -123,17 +123,17 @@ impl ResponseBuffer {
     }
 
     /// Whether the batch was cut off at or before this operation's command.
-    pub fn is_cut_off(&self, operation: usize) -> bool {
+    pub fn is_past_batch_end(&self, operation: usize) -> bool {
         (self.end).is_some_and(|end| self.command_of(operation) >= end)
     }
 
     /// If the buffer is full, ends the batch before this read. Returns whether the read is cut off.
-    pub fn cut_off_if_full(&mut self, operation: usize) -> bool {
+    pub fn end_batch_if_full(&mut self, operation: usize) -> bool {
         let command = self.command_of(operation);
         if self.is_full() && command > self.last_write_index {
             self.end.get_or_insert(command);
         }
-        self.is_cut_off(operation)
+        self.is_past_batch_end(operation)
     }
 
     /// Charges the reply to one part of a multi-slot command against `max_bytes`, which all its parts share. Returns the
@@ -143,9 +143,10 @@ impl ResponseBuffer {
             return reply;
         }
         let command = self.command_of(operation);
-        self.part_quota.take_if(|(owner, _)| *owner != command);
+        self.multi_slot_quota
+            .take_if(|(owner, _)| *owner != command);
         let (_, quota) =
-            (self.part_quota).get_or_insert_with(|| (command, ReplyQuota::new(max_bytes)));
+            (self.multi_slot_quota).get_or_insert_with(|| (command, ReplyQuota::new(max_bytes)));
         quota.charge(&reply).err().unwrap_or(reply)
     }
 }

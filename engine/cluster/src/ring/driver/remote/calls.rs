@@ -28,7 +28,7 @@ const MALFORMED: Reply = Reply::error(
 
 /// The payload of a call.
 #[derive(Serialize, Deserialize)]
-pub enum Procedure {
+pub enum CallPayload {
     Run(ExportedJob),
     Watch(WatchCall),
 }
@@ -83,7 +83,7 @@ pub fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value).unwrap_or_default().into()
 }
 
-impl Procedure {
+impl CallPayload {
     /// Makes one attempt to run the procedure on the remote leader of a range.
     pub async fn call<S: Storage, R: Runtime, T: DeserializeOwned>(
         self,

@@ -6,7 +6,7 @@
 
 use super::job::SyncBatch;
 use crate::ring::ids::{LogId, RangeId};
-use crate::ring::store::Ticket;
+use crate::ring::store::WalAppendEnd;
 use trilith_store::sorted::SortedMap;
 
 /// A replica's range and incarnation.
@@ -20,7 +20,7 @@ pub(super) struct PendingAppends {
     /// The last synced append of each replica that has a sync in progress.
     syncing: SortedMap<ReplicaId, u64>,
     /// The last unsynced append of each replica that is waiting for such a sync.
-    blocked: SortedMap<ReplicaId, (u64, Ticket)>,
+    blocked: SortedMap<ReplicaId, (u64, WalAppendEnd)>,
 }
 
 /// One batch that is being made durable, and the next batch, which accumulates meanwhile.
@@ -31,13 +31,13 @@ struct SyncQueue {
 }
 
 impl SyncQueue {
-    fn add(&mut self, replica: ReplicaId, append: u64, ticket: Ticket, synced: bool) {
+    fn add(&mut self, replica: ReplicaId, append: u64, append_end: WalAppendEnd, synced: bool) {
         let batch = self.next_batch.get_or_insert_with(|| SyncBatch {
-            ticket,
+            append_end,
             synced,
             appends: SortedMap::new(),
         });
-        batch.ticket = batch.ticket.max(ticket);
+        batch.append_end = batch.append_end.max(append_end);
         let earlier = batch.appends.insert(replica, append);
         debug_assert!(earlier < Some(append), "appends out of order");
     }
@@ -57,16 +57,22 @@ impl SyncQueue {
 }
 
 impl PendingAppends {
-    pub(super) fn add(&mut self, replica: ReplicaId, append: u64, ticket: Ticket, synced: bool) {
+    pub(super) fn add(
+        &mut self,
+        replica: ReplicaId,
+        append: u64,
+        append_end: WalAppendEnd,
+        synced: bool,
+    ) {
         if synced {
             self.syncing.insert(replica, append);
             // The sync covers everything before it in the log.
             self.blocked.remove(&replica);
-            self.synced.add(replica, append, ticket, true);
+            self.synced.add(replica, append, append_end, true);
         } else if self.syncing.contains_key(&replica) {
-            self.blocked.insert(replica, (append, ticket));
+            self.blocked.insert(replica, (append, append_end));
         } else {
-            self.unsynced.add(replica, append, ticket, false);
+            self.unsynced.add(replica, append, append_end, false);
         }
     }
 
@@ -88,8 +94,8 @@ impl PendingAppends {
                 continue;
             }
             self.syncing.remove(replica);
-            if let Some((append, ticket)) = self.blocked.remove(replica) {
-                self.unsynced.add(*replica, append, ticket, false);
+            if let Some((append, append_end)) = self.blocked.remove(replica) {
+                self.unsynced.add(*replica, append, append_end, false);
             }
         }
     }
@@ -119,7 +125,7 @@ mod tests {
 
     fn batch(synced: bool, range: RangeId, append: u64) -> SyncBatch {
         SyncBatch {
-            ticket: Ticket::default(),
+            append_end: WalAppendEnd::default(),
             synced,
             appends: [(replica(range), append)].into(),
         }
@@ -128,7 +134,7 @@ mod tests {
     /// Returns the state in which the first append of range 1 is being synced.
     fn with_sync_in_progress() -> PendingAppends {
         let mut pending = PendingAppends::default();
-        pending.add(replica(1), 1, Ticket::default(), true);
+        pending.add(replica(1), 1, WalAppendEnd::default(), true);
         assert_eq!(started_batches(&mut pending), [(true, vec![(1, 1)])]);
         pending
     }
@@ -136,9 +142,9 @@ mod tests {
     #[test]
     fn entries_do_not_wait_for_the_sync_of_another_range() {
         let mut pending = with_sync_in_progress();
-        pending.add(replica(2), 1, Ticket::default(), false);
+        pending.add(replica(2), 1, WalAppendEnd::default(), false);
         assert_eq!(started_batches(&mut pending), [(false, vec![(2, 1)])]);
-        pending.add(replica(2), 2, Ticket::default(), false);
+        pending.add(replica(2), 2, WalAppendEnd::default(), false);
         assert_eq!(started_batches(&mut pending), []);
         pending.finish_batch(&batch(false, 2, 1));
         assert_eq!(started_batches(&mut pending), [(false, vec![(2, 2)])]);
@@ -148,7 +154,7 @@ mod tests {
     #[test]
     fn an_unsynced_append_waits_for_the_sync_of_its_range() {
         let mut pending = with_sync_in_progress();
-        pending.add(replica(1), 2, Ticket::default(), false);
+        pending.add(replica(1), 2, WalAppendEnd::default(), false);
         assert_eq!(started_batches(&mut pending), []);
         assert!(!pending.is_idle());
         pending.finish_batch(&batch(true, 1, 1));
@@ -160,19 +166,19 @@ mod tests {
     #[test]
     fn unsynced_appends_of_a_busy_range_do_not_prolong_its_sync() {
         let mut pending = with_sync_in_progress();
-        pending.add(replica(1), 2, Ticket::default(), false);
+        pending.add(replica(1), 2, WalAppendEnd::default(), false);
         pending.finish_batch(&batch(true, 1, 1));
         // Append again before the next batch is durable.
-        pending.add(replica(1), 3, Ticket::default(), false);
+        pending.add(replica(1), 3, WalAppendEnd::default(), false);
         assert_eq!(started_batches(&mut pending), [(false, vec![(1, 3)])]);
     }
 
     #[test]
     fn a_sync_covers_earlier_unsynced_appends() {
         let mut pending = with_sync_in_progress();
-        pending.add(replica(1), 2, Ticket::default(), false);
-        pending.add(replica(1), 3, Ticket::default(), true);
-        pending.add(replica(1), 4, Ticket::default(), false);
+        pending.add(replica(1), 2, WalAppendEnd::default(), false);
+        pending.add(replica(1), 3, WalAppendEnd::default(), true);
+        pending.add(replica(1), 4, WalAppendEnd::default(), false);
         pending.finish_batch(&batch(true, 1, 1));
         assert_eq!(started_batches(&mut pending), [(true, vec![(1, 3)])]);
         pending.finish_batch(&batch(true, 1, 3));

@@ -9,7 +9,7 @@ use crate::ring::ids::{Index, LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::ScrubSpan;
 use crate::ring::meta::{ClusterMap, apply_entry, decode_map};
-use crate::ring::store::{PositionedRead, RangeSnapshot, RangeStore, Ticket};
+use crate::ring::store::{PositionedRead, RangeSnapshot, RangeStore, WalAppendEnd};
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Durability;
@@ -17,7 +17,7 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// Appends that are made durable in one batch.
 pub struct SyncBatch {
-    pub(super) ticket: Ticket,
+    pub(super) append_end: WalAppendEnd,
     pub(super) synced: bool,
     /// The last append of each replica.
     pub(super) appends: SortedMap<(RangeId, LogId), u64>,
@@ -93,7 +93,10 @@ pub async fn run_job<S: Storage, R: Runtime>(
                 true => Durability::Synced,
                 false => Durability::Written,
             };
-            let result = store.ranges().await_durable(batch.ticket, durability).await;
+            let result = store
+                .ranges()
+                .await_durable(batch.append_end, durability)
+                .await;
             Completion::Persisted(batch, result)
         }
         StorageJob::CreateReplica(range, me) => {

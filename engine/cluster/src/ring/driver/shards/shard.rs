@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
 }
 
 /// The reads that are pipelined between a request's writes, each with the position of the preceding write in the request.
-type UnboundReads<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
+type ReadsAwaitingIndex<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
 
 /// The replicas of some ranges, with their pending effects and requests.
 pub struct Shard<S: Storage, R: Runtime> {
@@ -69,7 +69,7 @@ pub struct Shard<S: Storage, R: Runtime> {
     pub queues: SortedMap<RangeId, EffectQueue<S, R>>,
     pub requests: PendingRequests,
     /// The pipelined reads of write requests whose log positions are not known yet.
-    pub unbound_reads: Queue<UnboundReads<S, R>>,
+    pub reads_awaiting_index: Queue<ReadsAwaitingIndex<S, R>>,
     pub effects: Vec<MuxEffect>,
     /// The ranges whose effect queues may be able to advance.
     dirty_ranges: Vec<RangeId>,
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             mux,
             queues: SortedMap::new(),
             requests: PendingRequests::new(1),
-            unbound_reads: Queue::new(),
+            reads_awaiting_index: Queue::new(),
             effects: Vec::new(),
             dirty_ranges: Vec::new(),
             pending_appends: PendingAppends::default(),
@@ -167,14 +167,14 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         match effect {
             MuxEffect::Packet(packet) => out.packets.push(packet),
             MuxEffect::Reply { request, outcome } => {
-                self.unbound_reads.remove(request);
+                self.reads_awaiting_index.remove(request);
                 out.wakers.extend(self.requests.complete(request, outcome));
             }
             MuxEffect::Appended {
                 request,
                 range,
                 first,
-            } => self.bind_reads(request, range, first),
+            } => self.assign_read_positions(request, range, first),
             MuxEffect::Call(call) => out.upcalls.push(Upcall::Call(call)),
             MuxEffect::Reclaim(range) => out.upcalls.push(Upcall::Reclaim(range)),
             MuxEffect::CreateReplica { range, me } => {
@@ -191,8 +191,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
 
     /// Binds a request's pipelined reads to log positions, now that its first entry is known, and adds them to the range's
     /// queue.
-    fn bind_reads(&mut self, request: RequestId, range: RangeId, first: LogId) {
-        if let Some(reads) = self.unbound_reads.remove(request)
+    fn assign_read_positions(&mut self, request: RequestId, range: RangeId, first: LogId) {
+        if let Some(reads) = self.reads_awaiting_index.remove(request)
             && let Some(queue) = self.queues.get_mut(&range)
         {
             let bind = |(number, read)| (first.plus(number), read);
@@ -250,7 +250,9 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         self.env.counters.appends.add(1);
         let replica = (range, incarnation);
         match self.env.store.append(range, incarnation, records) {
-            Ok(ticket) => self.pending_appends.add(replica, append, ticket, synced),
+            Ok(append_end) => self
+                .pending_appends
+                .add(replica, append, append_end, synced),
             Err(error) => out.failure = Some(error),
         }
     }

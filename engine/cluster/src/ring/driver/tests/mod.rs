@@ -359,9 +359,9 @@ impl Cluster {
         self.block_on(self.node(index).execute(batch, Consistency::default()))
     }
 
-    fn execute_some(&self, index: usize, batch: &mut CommandBatch) -> Vec<Reply> {
+    fn execute_prefix(&self, index: usize, batch: &mut CommandBatch) -> Vec<Reply> {
         let node = self.node(index);
-        self.block_on(node.execute_some(batch, Consistency::default(), &()))
+        self.block_on(node.execute_prefix(batch, Consistency::default(), &()))
     }
 
     fn node(&self, index: usize) -> &Node {

@@ -176,7 +176,7 @@ fn try_get(cluster: &Cluster, key: &'static str) -> Option<String> {
     let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
     let get = Command::Get(key.into());
     let node = cluster.node(0);
-    node.execute_now(&get, Consistency::default(), &mut encoder)
+    node.try_execute_sync(&get, Consistency::default(), &mut encoder)
         .then(|| String::from_utf8(out).unwrap())
 }
 

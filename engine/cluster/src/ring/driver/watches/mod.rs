@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::proposer::retry::Attempts;
-use super::remote::calls::{Procedure, WatchCall, encode};
+use super::remote::calls::{CallPayload, WatchCall, encode};
 use super::response::into_reply;
 use super::{Cluster, Consistency, Env, Handles, Logs, Proposer, Shards};
 use crate::ring::effect::Outcome;
@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             {
                 true => self.register(range, call, u64::MAX).await,
                 false => {
-                    (Procedure::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
+                    (CallPayload::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
                 }
             };
             if let Ok((node, fingerprints)) = registered {
@@ -236,7 +236,7 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
 
     /// Whether no write to a command's watched keys has been applied since they were registered. This covers all earlier
     /// writes only if the whole log is applied, and nothing is appended before the command.
-    pub fn are_intact(&self, command: &Command) -> bool {
+    pub fn are_keys_unmodified(&self, command: &Command) -> bool {
         let Command::Exec(transaction) = command else {
             return true;
         };

@@ -99,9 +99,9 @@ impl Workload<'_> {
                 Record::Truncate(from) => model.log.retain(|(_, index)| index < from),
             });
         }
-        let ticket = self.store.append(range, LogId::default(), records)?;
+        let append_end = self.store.append(range, LogId::default(), records)?;
         let ranges = self.store.ranges();
-        ranges.await_durable(ticket, durability).await?;
+        ranges.await_durable(append_end, durability).await?;
         self.history.mark_durable(durability);
         Ok(())
     }

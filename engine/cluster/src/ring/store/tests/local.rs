@@ -28,7 +28,7 @@ fn batch(range: RangeId, batch: u64) -> impl Iterator<Item = LocalEntry> {
 async fn write(store: &Store, range: RangeId, acknowledged: &AckedIndexes) -> Result<()> {
     for number in 0..BATCHES {
         let replies = Submission::default();
-        let ticket = loop {
+        let append_end = loop {
             match store.ranges().append_local(batch(range, number), &replies) {
                 // Nothing was logged, so retry.
                 Err(error) if !store.ranges().has_stopped() => {
@@ -39,7 +39,7 @@ async fn write(store: &Store, range: RangeId, acknowledged: &AckedIndexes) -> Re
                 appended => break appended?,
             }
         };
-        store.ranges().await_applied(ticket).await?;
+        store.ranges().await_applied(append_end).await?;
         let expected = vec![PipelineResult::Reply(Reply::OK); BATCH_LEN as usize];
         assert_eq!(replies.take().requests.results, expected);
         let last = (number + 1) * BATCH_LEN;
@@ -147,13 +147,13 @@ fn a_flush_keeps_durable_but_unapplied_entries_in_the_wal() {
     let process = Process::bootstrap(&RANGES, &single_voter());
     let (ranges, replies) = (process.store.ranges(), Submission::default());
     let append = |range, number| ranges.append_local(batch(range, number), &replies);
-    let ticket = append(3, 0).unwrap();
-    process.block_on(ranges.await_applied(ticket)).unwrap();
+    let append_end = append(3, 0).unwrap();
+    process.block_on(ranges.await_applied(append_end)).unwrap();
     // More than a segment of entries that are not applied.
     for number in 0..3 {
-        let _ticket = append(4, number).unwrap();
-        let last_ticket = append(5, number).unwrap();
-        let synced = ranges.await_durable(last_ticket, Durability::Synced);
+        let _append_end = append(4, number).unwrap();
+        let last_append_end = append(5, number).unwrap();
+        let synced = ranges.await_durable(last_append_end, Durability::Synced);
         process.block_on(synced).unwrap();
     }
     process.flush();
@@ -179,7 +179,9 @@ fn the_first_writer_applies_all_entries_of_its_group_commit() {
     let process = Process::bootstrap(&RANGES, &single_voter());
     let (ranges, replies) = (process.store.ranges(), Submission::default());
     let append = |range| ranges.append_local(batch(range, 0).take(1), &replies);
-    let tickets = RANGES.map(|range| append(range).unwrap());
-    process.block_on(ranges.await_applied(tickets[0])).unwrap();
+    let append_ends = RANGES.map(|range| append(range).unwrap());
+    process
+        .block_on(ranges.await_applied(append_ends[0]))
+        .unwrap();
     assert_eq!(replies.take().requests.results.len(), RANGES.len());
 }

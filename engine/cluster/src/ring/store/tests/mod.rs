@@ -146,8 +146,8 @@ impl Process {
         records: &[Record],
         durability: Durability,
     ) -> Result<()> {
-        let ticket = self.store.append(range, LogId::default(), records)?;
-        self.block_on(self.store.ranges().await_durable(ticket, durability))
+        let append_end = self.store.append(range, LogId::default(), records)?;
+        self.block_on(self.store.ranges().await_durable(append_end, durability))
     }
 
     fn apply(&self, range: RangeId, entries: &[Arc<Entry>]) -> Vec<Reply> {
@@ -217,8 +217,10 @@ impl Process {
 
 /// Appends entries to the WAL, and applies them, from within a task.
 async fn commit(store: &Store, range: RangeId, entries: &[Arc<Entry>]) -> Result<()> {
-    let ticket = store.append(range, LogId::default(), &as_records(entries))?;
-    let written = store.ranges().await_durable(ticket, Durability::Written);
+    let append_end = store.append(range, LogId::default(), &as_records(entries))?;
+    let written = store
+        .ranges()
+        .await_durable(append_end, Durability::Written);
     written.await?;
     store.apply(range, entries).await.map(drop)
 }

@@ -12,10 +12,10 @@ impl Process {
         records: &[Record],
         durability: Durability,
     ) -> TaskResult {
-        let ticket = self.store.append(range, LogId::default(), records).unwrap();
-        self.spawn_task(
-            |store| async move { store.ranges().await_durable(ticket, durability).await },
-        )
+        let append_end = self.store.append(range, LogId::default(), records).unwrap();
+        self.spawn_task(|store| async move {
+            store.ranges().await_durable(append_end, durability).await
+        })
     }
 
     fn write_in_background(&self, range: RangeId, records: &[Record]) -> TaskResult {

@@ -54,8 +54,8 @@ pub fn prune_payload(limits: Limits, database: u8, key: &[u8]) -> Bytes {
 /// Encodes one increment of a build.
 pub fn build_increment_payload(increment: &BuildIncrement) -> Bytes {
     let mut payload = vec![BUILD_INCREMENT, increment.database];
-    let stamp = increment.stamp;
-    for number in [increment.id, stamp.owner, stamp.increment_count] {
+    let progress = increment.progress;
+    for number in [increment.id, progress.owner, progress.increment_count] {
         put_varint(&mut payload, number);
     }
     for (number, bytes) in &increment.chunks {

@@ -181,7 +181,8 @@ fn effects() -> SeedResult {
     write("payload", "length-read", &head, [0; 16])
 }
 
-/// Writes the first record and the last two of each kind. The list of detached subtrees is among the newest chunks.
+/// Writes seeds for the `records` target: the first and the last two records of each kind. The last two cover the chunk
+/// that lists a tree's detached subtrees, which is among the newest.
 fn records() -> SeedResult {
     /// Length of the key prefix that holds the range, the kind, the collection's id, and the byte that distinguishes
     /// buckets from other chunks.

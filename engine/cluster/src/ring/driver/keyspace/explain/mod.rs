@@ -10,7 +10,7 @@ use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::membership::Configuration;
 use trilith_redis::command::{Command, Reply, Scope, State, Type, internal_key};
-use trilith_redis::slot::{position_of, slot_of};
+use trilith_redis::slot::{hash_space_position, slot_of};
 use trilith_store::db::{BlockKind, BlockSource, Explanation, Step};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -122,7 +122,7 @@ impl KeyPath {
         let mut lines = vec![format!(
             "key {}: slot {slot}, ring position {}, range {}",
             String::from_utf8_lossy(&self.key),
-            position_of(slot),
+            hash_space_position(slot),
             self.range,
         )];
         if self.database != 0 {
@@ -193,7 +193,7 @@ impl KeyPath {
         map([
             ("key", Reply::Bulk(self.key.clone())),
             ("slot", number(u64::from(slot))),
-            ("position", number(u64::from(position_of(slot)))),
+            ("position", number(u64::from(hash_space_position(slot)))),
             ("range", number(u64::from(self.range))),
             ("leader", or_null(self.leader.map(format_id), Reply::text)),
             ("term", or_null(term, number)),

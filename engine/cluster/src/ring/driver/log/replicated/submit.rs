@@ -207,7 +207,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         }
         let (len, has_reads) = (payloads.len() + reads.len(), !reads.is_empty());
         if has_reads {
-            shard.unbound_reads.insert(request, reads);
+            shard.reads_awaiting_index.insert(request, reads);
         }
         let input = MuxInput::Write {
             request,

@@ -14,7 +14,7 @@ use crate::ring::driver::{Consistency, Kind, Op};
 use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
-use crate::ring::store::{LocalEntry, Submission, Ticket};
+use crate::ring::store::{LocalEntry, Submission, WalAppendEnd};
 use trilith_redis::command::PipelineResult;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -22,7 +22,7 @@ use trilith_store::{Result, Runtime, Storage};
 pub(super) type EntryWrite = (RangeId, Content, bool);
 
 /// An append, with the index and the range of each of its operations.
-type PendingAppend<S, R> = (Ticket, Submission<S, R>, Vec<(usize, RangeId)>);
+type PendingAppend<S, R> = (WalAppendEnd, Submission<S, R>, Vec<(usize, RangeId)>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AppendOutcome {
@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         writes: impl Iterator<Item = EntryWrite>,
         ranges: impl Iterator<Item = RangeId>,
         submission: &Submission<S, R>,
-    ) -> Result<Ticket> {
+    ) -> Result<WalAppendEnd> {
         let (now, atomics) = (owned.now, owned.atomics);
         let entries = writes.filter_map(|(range, content, is_atomic_with_next)| {
             let is_command = matches!(content, Content::Command(_));
@@ -59,8 +59,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 atomic_with_next: is_atomic_with_next,
             })
         });
-        let ticket = match self.env.store.ranges().append_local(entries, submission) {
-            Ok(ticket) => ticket,
+        let append_end = match self.env.store.ranges().append_local(entries, submission) {
+            Ok(append_end) => append_end,
             Err(error) => {
                 drop(owned);
                 self.shards.check_store();
@@ -69,25 +69,25 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         };
         for range in ranges {
             if let Some(owned) = owned.get(range) {
-                owned.ticket = Some(ticket);
+                owned.append_end = Some(append_end);
             }
         }
         self.env.counters.appends.add(1);
-        Ok(ticket)
+        Ok(append_end)
     }
 
     /// Waits until appended entries are durable and applied.
     pub(super) async fn finish(
         &self,
-        ticket: Ticket,
+        append_end: WalAppendEnd,
         submission: &Submission<S, R>,
     ) -> AppendOutcome {
         let (ranges, keeps_reserve) = (self.env.store.ranges(), self.env.keeps_reserve());
         // Yield for group commit: entries that other tasks append meanwhile are written and applied together with these.
         self.env.runtime.let_others_go().await;
         let result = {
-            let mut finish = pin!(ranges.await_applied(ticket));
-            let mut interruption = pin!(ranges.await_interruption(ticket));
+            let mut finish = pin!(ranges.await_applied(append_end));
+            let mut interruption = pin!(ranges.await_interruption(append_end));
             poll_fn(|context| match finish.as_mut().poll(context) {
                 Poll::Ready(result) => Poll::Ready(Some(result)),
                 Poll::Pending => interruption.as_mut().poll(context).map(|()| None),
@@ -97,8 +97,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let is_known = match result {
             Some(result) => result.map_err(|error| self.shards.fail(error)).is_ok(),
             None => {
-                self.apply_in_background(ticket);
-                keeps_reserve && Box::pin(ranges.await_outcome(ticket, submission)).await
+                self.apply_in_background(append_end);
+                keeps_reserve && Box::pin(ranges.await_outcome(append_end, submission)).await
             }
         };
         match is_known {
@@ -109,11 +109,11 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     }
 
     /// Applies entries in the background, after their task has stopped waiting for them.
-    fn apply_in_background(&self, ticket: Ticket) {
+    fn apply_in_background(&self, append_end: WalAppendEnd) {
         self.shards.check_store();
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
         self.env.spawn(async move {
-            if let Err(error) = env.store.ranges().await_applied(ticket).await {
+            if let Err(error) = env.store.ranges().await_applied(append_end).await {
                 shards.fail(error);
             }
         });
@@ -136,8 +136,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             has_writes && consistency.w <= 1 && !ops.iter().any(|op| op.is_piggybacked);
         let appended = may_append.then(|| self.append_ops(ops));
         let round = self.replicated.submit(ops, consistency).await;
-        if let Some((ticket, submission, appended)) = appended.flatten() {
-            let outcome = self.finish(ticket, &submission).await;
+        if let Some((append_end, submission, appended)) = appended.flatten() {
+            let outcome = self.finish(append_end, &submission).await;
             let mut replies = submission.take().requests.results.into_iter();
             for (index, range) in appended {
                 ops[index].outcome = Some(match (outcome, replies.next()) {
@@ -180,14 +180,14 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         });
         let ranges = pending.iter().map(|&(_, range)| range);
         let submission = Submission::default();
-        let ticket = (!pending.is_empty() && !is_read_only)
+        let append_end = (!pending.is_empty() && !is_read_only)
             .then(|| self.append(owned, writes, ranges, &submission));
         // Rejected writes must not fall back to their replicas, which would first take the ranges off the fast path, and
         // so wait for entries that cannot be applied.
-        let ticket = ticket.and_then(Result::ok);
+        let append_end = append_end.and_then(Result::ok);
         for &(index, _) in &pending {
-            ops[index].outcome = Some(ticket.map_or(REJECTED_BY_STORE, |_| Outcome::Unknown));
+            ops[index].outcome = Some(append_end.map_or(REJECTED_BY_STORE, |_| Outcome::Unknown));
         }
-        Some((ticket?, submission, pending))
+        Some((append_end?, submission, pending))
     }
 }

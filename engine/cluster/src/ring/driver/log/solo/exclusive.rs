@@ -13,7 +13,7 @@ use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, JobError, MAX_ATOMIC
 use crate::ring::effect::Outcome;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
-use crate::ring::store::{Submission, Ticket};
+use crate::ring::store::{Submission, WalAppendEnd};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
@@ -23,11 +23,11 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     pub async fn read_point(&self, ranges: &[RangeId]) -> Result<ReadPoint, JobError> {
         let store = &self.env.store;
-        if let Some((mut point, ticket)) = self.log_tail(ranges) {
-            let result = match ticket {
-                Some(ticket) => {
+        if let Some((mut point, append_end)) = self.log_tail(ranges) {
+            let result = match append_end {
+                Some(append_end) => {
                     store
-                        .cancel_if_unwritable(store.ranges().await_applied(ticket))
+                        .cancel_if_unwritable(store.ranges().await_applied(append_end))
                         .await
                 }
                 None => Ok(Ok(())),
@@ -46,20 +46,20 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     /// Advances the clocks of `ranges` to a common time. Returns the ends of their logs, and the handle of their last
     /// append, or `None` unless all of them accept fast-path writes.
-    fn log_tail(&self, ranges: &[RangeId]) -> Option<(ReadPoint, Option<Ticket>)> {
+    fn log_tail(&self, ranges: &[RangeId]) -> Option<(ReadPoint, Option<WalAppendEnd>)> {
         let (mut owned, mut last) = (self.lock(), Vec::with_capacity(ranges.len()));
-        let (mut point, mut ticket) = (ReadPoint::at(owned.now.wall_ms), None);
+        let (mut point, mut append_end) = (ReadPoint::at(owned.now.wall_ms), None);
         for &range in ranges {
             let owned = owned.writable(range)?;
             last.push((range, owned.ownership.last()));
             point.time_ms = point.time_ms.max(owned.ownership.time_ms());
-            ticket = ticket.max(owned.ticket);
+            append_end = append_end.max(owned.append_end);
         }
         for &range in ranges {
             owned.advance_clock(range, point.time_ms);
         }
         point.last_entries = Some(last);
-        Some((point, ticket))
+        Some((point, append_end))
     }
 
     pub async fn commit(
@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         (self.admit(payloads.values().map(Bytes::len).sum(), point)).await?;
         let ranges = Vec::from_iter(payloads.keys().copied());
         let submission = Submission::default();
-        let ticket = {
+        let append_end = {
             // A range may have left the fast path meanwhile, for example because a node has joined.
             let mut owned = self.lock();
             let mut last = |range| Some(owned.get(range)?.ownership.last());
@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             self.append(owned, writes, ranges.into_iter(), &submission)?
         };
         drop(pause);
-        match self.finish(ticket, &submission).await {
+        match self.finish(append_end, &submission).await {
             AppendOutcome::Applied => Ok(()),
             AppendOutcome::Discarded => Err(RETRY),
             AppendOutcome::Interrupted => Err(JobError::Outcome(Outcome::Unknown)),

@@ -77,13 +77,17 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     /// Returns a range from the fast path to its Raft replica, once everything that was logged is applied.
     pub fn release(&self, range: RangeId) {
-        let Some(OwnedRange { ownership, ticket }) = self.lock().remove(range) else {
+        let Some(OwnedRange {
+            ownership,
+            append_end,
+        }) = self.lock().remove(range)
+        else {
             return;
         };
         let (env, shards) = (Arc::clone(&self.env), Arc::clone(&self.shards));
         self.env.spawn(async move {
-            if let Some(ticket) = ticket
-                && let Err(error) = env.store.ranges().await_applied(ticket).await
+            if let Some(append_end) = append_end
+                && let Err(error) = env.store.ranges().await_applied(append_end).await
             {
                 return shards.fail(error);
             }

@@ -14,7 +14,7 @@ use crate::ring::driver::log::ownership::OwnedRangesGuard;
 use crate::ring::driver::log::payloads::packable_bytes;
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
-use crate::ring::store::{Submission, Ticket};
+use crate::ring::store::{Submission, WalAppendEnd};
 use trilith_redis::command::{
     ApplyParams, Command, Pipeline, PipelineResult, ReadOptions, payload_with_params, put_payload,
 };
@@ -104,9 +104,9 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             Box::pin(store.read_ahead(&ahead)).await.ok()?;
         }
         let _admitted = self.admission.admit().await;
-        let (ticket, submission, time_ms) =
+        let (append_end, submission, time_ms) =
             self.append_pipeline(plan, commands, run, consistency)?;
-        let outcome = self.finish(ticket, &submission).await;
+        let outcome = self.finish(append_end, &submission).await;
         // If no entry has run by the time that the results are taken, this snapshot precedes all entries.
         let before = (outcome == AppendOutcome::Interrupted).then(|| store.ranges().pin());
         let submitted = submission.take();
@@ -133,7 +133,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         commands: &mut Vec<Command>,
         run: Range<usize>,
         consistency: Consistency,
-    ) -> Option<(Ticket, Submission<S, R>, u64)> {
+    ) -> Option<(WalAppendEnd, Submission<S, R>, u64)> {
         if self.env.is_read_only() || self.env.is_delete_only() {
             return None;
         }
@@ -157,11 +157,11 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             };
             Some((*range, Content::Command(payload), false))
         });
-        let Ok(ticket) = self.append(owned, writes, ranges, &submission) else {
+        let Ok(append_end) = self.append(owned, writes, ranges, &submission) else {
             *commands = submission.take().requests.commands;
             return None;
         };
-        Some((ticket, submission, time_ms))
+        Some((append_end, submission, time_ms))
     }
 }
 

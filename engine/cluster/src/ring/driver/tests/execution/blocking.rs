@@ -267,33 +267,33 @@ fn a_cancelled_client_gets_the_element_of_an_in_flight_pop() {
     );
 }
 
-/// A permit that denies access once its error is set, without cancelling the wait.
+/// A permission check that denies access once its error is set, without cancelling the wait.
 #[derive(Debug, Default)]
-struct RevocablePermit(Mutex<Option<&'static str>>);
+struct RevocablePermission(Mutex<Option<&'static str>>);
 
-impl crate::ring::driver::Permit for RevocablePermit {
+impl crate::ring::driver::PermissionCheck for RevocablePermission {
     fn denial(&self) -> Option<Reply> {
         self.0.lock().map(Reply::error)
     }
 }
 
 #[test]
-fn a_client_with_a_revoked_permit_is_skipped() {
+fn a_client_whose_permission_was_revoked_is_skipped() {
     let cluster = single_node();
-    let permit = Arc::<RevocablePermit>::default();
+    let permission_check = Arc::<RevocablePermission>::default();
     let revoked = Arc::<BlockedClient>::default();
-    let (client_permit, client) = (Arc::clone(&permit), Arc::clone(&revoked));
+    let (client_check, client) = (Arc::clone(&permission_check), Arc::clone(&revoked));
     let node = cluster.node(0).clone();
     cluster.machines[0].process.spawn(Work::Ring, async move {
         let (pop, consistency) = (command("BLPOP q 0"), Consistency::default());
         let reply = node
-            .execute_blocking_with(pop, consistency, client_permit, std::future::pending())
+            .execute_blocking_with(pop, consistency, client_check, std::future::pending())
             .await;
         *client.reply.lock() = Some(reply);
     });
     cluster.sleep_ms(150);
     let next = cluster.start_blocked_client(0, "BLPOP q 0");
-    *permit.0.lock() = Some("NOPERM");
+    *permission_check.0.lock() = Some("NOPERM");
     cluster.write(&["RPUSH q job"]);
     assert_eq!(*revoked.reply.lock(), Some(Reply::error("NOPERM")));
     let expected = Reply::Array(vec![bulk("q"), bulk("job")]);

@@ -71,7 +71,7 @@ const ONE_REPLY: &[u8] = &[1, 2, 2];
 /// The encoding of the default W, R, `weak`, `accepts_streaming` and author.
 const DEFAULT_OPTIONS: &[u8] = &[0; 5];
 
-/// Encodes `Procedure::Run` with one `ExportedCommand::Script`.
+/// Encodes `CallPayload::Run` with one `ExportedCommand::Script`.
 fn encode_script_call(text: &str, options: &[u8], is_slow: bool) -> Vec<u8> {
     let head = [0, 1, 0, text.len() as u8];
     [&head, text.as_bytes(), options, &[is_slow.into()]].concat()
@@ -129,7 +129,7 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
     let future = cluster.node(follower).watch_keys(5, vec!["key".into()]);
     let watch = cluster.block_on(future).unwrap().remove(0);
     let id = varint(watch.registration.id());
-    // `Procedure::Watch`: the id, the database and the keys. The result is the node and an array of fingerprints.
+    // `CallPayload::Watch`: the id, the database and the keys. The result is the node and an array of fingerprints.
     let call = [&[1], &id[..], &[5], &[1, 3], b"key"].concat();
     let payloads = capture.take();
     assert_eq!((payloads.len(), &payloads[0]), (2, &call));
@@ -144,7 +144,7 @@ fn a_watch_and_its_transaction_keep_their_encoding() {
         Transaction::new(watch.keys, commands).with_registrations(vec![watch.registration]);
     cluster.execute(follower, Command::Exec(transaction.into()));
     let call = [
-        // `Procedure::Run` with one `ExportedCommand::Command`.
+        // `CallPayload::Run` with one `ExportedCommand::Command`.
         &[0, 1, 1, encoded.len() as u8][..],
         &encoded,
         // One script at position 1, and one registration.

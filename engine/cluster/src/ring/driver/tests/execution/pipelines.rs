@@ -79,7 +79,7 @@ fn large_reads_between_writes_wait_for_reply_buffer_capacity() {
     let mut batch: CommandBatch = (0..30).flat_map(pair).collect();
     let mut values = Vec::new();
     while !batch.is_empty() {
-        let replies = cluster.execute_some(0, &mut batch);
+        let replies = cluster.execute_prefix(0, &mut batch);
         assert!(replies.len() <= 20, "{}", replies.len());
         values.extend(replies.into_iter().filter_map(|reply| match reply {
             Reply::Bulk(value) => Some(value[..2].to_vec()),
@@ -99,7 +99,7 @@ fn only_a_few_large_reads_are_piggybacked_on_one_write() {
     let lines = std::iter::once("INCR {a}n").chain(["GET {a}large"; 200]);
     let (mut batch, mut reply_count): (CommandBatch, _) = (lines.map(command).collect(), 0);
     while !batch.is_empty() {
-        let replies = cluster.execute_some(leader, &mut batch);
+        let replies = cluster.execute_prefix(leader, &mut batch);
         assert!(replies.len() <= 33, "{}", replies.len());
         assert!(!replies.iter().any(|reply| matches!(reply, Reply::Error(_))));
         reply_count += replies.len();

@@ -25,7 +25,7 @@ impl Cluster {
         batch.push(command);
         let (client, shared) = (Arc::clone(&connection), Arc::clone(&replies));
         self.machines[index].process.spawn(Work::Ring, async move {
-            let future = node.execute_some(&mut batch, Consistency::default(), &*client);
+            let future = node.execute_prefix(&mut batch, Consistency::default(), &*client);
             let batch_replies = future.await;
             *shared.lock() = batch_replies;
         });

@@ -144,7 +144,7 @@ fn large_replies_to_forwarded_reads_are_returned_in_small_batches() {
     cluster.query(leader, "SETRANGE large 199999 x");
     let mut batch: CommandBatch = (0..100).map(|_| command("GET large")).collect();
     while !batch.is_empty() {
-        let replies = cluster.execute_some(1 - leader, &mut batch);
+        let replies = cluster.execute_prefix(1 - leader, &mut batch);
         assert!(replies.len() < 25, "{}", replies.len());
         assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
     }

@@ -67,7 +67,7 @@ fn a_batch_of_large_reads_is_split_without_repeating_a_write() {
         let mut batch = CommandBatch::from_iter(batch);
         let mut parts = Vec::new();
         while !batch.is_empty() {
-            parts.push(cluster.execute_some(0, &mut batch));
+            parts.push(cluster.execute_prefix(0, &mut batch));
         }
         assert!(parts.len() > 4, "{nodes} nodes: {} parts", parts.len());
         let replies = parts.concat();
@@ -77,12 +77,12 @@ fn a_batch_of_large_reads_is_split_without_repeating_a_write() {
     }
 }
 
-/// Runs a batch on node 0, and returns the number of replies from each call of `execute_some`.
+/// Runs a batch on node 0, and returns the number of replies from each call of `execute_prefix`.
 fn reply_counts(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize> {
     let mut batch: CommandBatch = lines.map(|line| command(&line)).collect();
     let mut parts = Vec::new();
     while !batch.is_empty() {
-        let replies = cluster.execute_some(0, &mut batch);
+        let replies = cluster.execute_prefix(0, &mut batch);
         assert!(!replies.iter().any(Reply::is_error));
         parts.push(replies.len());
     }

@@ -59,8 +59,8 @@ impl Workload<'_> {
     /// Logs and applies the entries of the change that has begun.
     async fn commit(&self, entries: Vec<LocalEntry>) -> Result<()> {
         let (ranges, replies) = (self.store.ranges(), Submission::default());
-        let ticket = ranges.append_local(entries.into_iter(), &replies)?;
-        ranges.await_applied(ticket).await?;
+        let append_end = ranges.append_local(entries.into_iter(), &replies)?;
+        ranges.await_applied(append_end).await?;
         let now = self.runtime.monotonic();
         self.history.borrow_mut().completed_at.push(now);
         Ok(())

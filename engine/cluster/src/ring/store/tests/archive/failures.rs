@@ -142,7 +142,7 @@ fn the_archive_recovers_after_the_whole_disk_was_full() {
     let replies = Submission::default();
     let entry = store.next_entry(0, &set(RANGES[0], 50, b"waits"));
     let ranges = store.process.store.ranges();
-    let _ticket = ranges.append_local([entry].into_iter(), &replies).unwrap();
+    let _append_end = ranges.append_local([entry].into_iter(), &replies).unwrap();
     store.sleep(Duration::from_secs(5));
     store.process.storage.set_full(false);
     store.sleep(Duration::from_secs(5));

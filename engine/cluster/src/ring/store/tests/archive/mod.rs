@@ -121,8 +121,10 @@ impl ArchivedStore {
 
     fn commit(&self, entries: Vec<LocalEntry>) -> Submission<FaultyStorage, TestRuntime> {
         let (ranges, replies) = (self.process.store.ranges(), Submission::default());
-        let ticket = ranges.append_local(entries.into_iter(), &replies).unwrap();
-        self.process.block_on(ranges.await_applied(ticket)).unwrap();
+        let append_end = ranges.append_local(entries.into_iter(), &replies).unwrap();
+        self.process
+            .block_on(ranges.await_applied(append_end))
+            .unwrap();
         replies
     }
 
