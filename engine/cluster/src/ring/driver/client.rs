@@ -1,11 +1,11 @@
-//! The client on whose behalf commands run. If it disconnected during an outage, its writes are dropped (rule 17): it has
-//! probably retried them on another node, followed by later writes.
+//! The client on whose behalf commands run. If the client disconnected during an outage, its writes are dropped (rule 17):
+//! the client has probably retried them on another node, followed by later writes.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use trilith_store::MaybeSync;
 
-/// A shorter wait for a leader counts as a normal leadership transfer rather than an outage.
+/// A wait for a leader that is shorter than this counts as a normal leadership transfer rather than an outage.
 pub const MAX_HANDOVER_WAIT_MS: u64 = 200;
 
 /// The connection of a client.

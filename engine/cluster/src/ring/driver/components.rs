@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                     executor.serve_job(range, job, call.origin, deadline).await
                 }
                 Ok(CallPayload::Watch(watch)) => watches.serve(range, watch).await,
-                // The call may come from a newer version.
+                // A call that cannot be decoded may come from a node that runs a newer version.
                 Err(_) => Err(Outcome::Rejected(Rejection::Busy)),
             };
             let outcome = result.map_or_else(|outcome| outcome, Outcome::CallResult);
@@ -114,8 +114,8 @@ impl<S: Storage, R: Runtime> UpcallHandler for Components<S, R> {
     }
 }
 
-/// Ticks stop when the driver is dropped, so expire all requests and key locks, or background tasks that wait for them
-/// would keep the store open forever.
+/// Expires all requests and key locks. Ticks stop when the driver is dropped, so background tasks that wait for a request
+/// or lock would otherwise keep the store open forever.
 impl<S: Storage, R: Runtime> Drop for Components<S, R> {
     fn drop(&mut self) {
         self.env.set_closed();

@@ -1,4 +1,5 @@
-//! The lower layers of a driver, passed to the constructors of the components above them. Each keeps only what it needs.
+//! The lower layers of a driver, passed to the constructors of the components above them. Each component keeps only the
+//! layers that it needs.
 
 use std::sync::Arc;
 

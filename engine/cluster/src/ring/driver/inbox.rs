@@ -74,8 +74,8 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         }
     }
 
-    /// Whether `node` was replaced. If so, sends it only the cluster map, so that it stops before its replicas are
-    /// destroyed.
+    /// Whether `node` was replaced. If so, the only response is the cluster map, so that `node` stops before its replicas
+    /// are destroyed.
     #[cold]
     fn reject_if_replaced(&self, node: NodeId) -> bool {
         let map = self.cluster.map();
@@ -108,7 +108,8 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 request,
                 mut outcome,
             } => {
-                // Attach no page reader to a duplicate response: dropping it would close the original's paged reply.
+                // Do not attach a page reader to a duplicate response: dropping that reader would close the paged reply of
+                // the original response.
                 if let Outcome::Done { reply, .. } = &mut outcome
                     && self.cluster.is_pending(request)
                 {

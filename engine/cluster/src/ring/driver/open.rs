@@ -18,11 +18,11 @@ use trilith_redis::Mode;
 use trilith_store::db::{Options as StoreOptions, Sync, VerifyReport};
 use trilith_store::{Result, Runtime, Storage, Work};
 
-/// Applied entries that are retained for lagging replicas may use the store's memory budget divided by this.
+/// The store's memory budget divided by this limits the applied entries that are retained for lagging replicas.
 const RETAINED_MEMORY_DIVISOR: usize = 8;
 /// The bytes of applied entries that each range may retain regardless of the memory budget.
 const MIN_RETAINED_BYTES: usize = 16 << 10;
-/// Entries that a follower has yet to apply may use the store's memory budget divided by this.
+/// The store's memory budget divided by this limits the entries that a follower has yet to apply.
 const UNAPPLIED_MEMORY_DIVISOR: usize = 32;
 
 /// An open store whose node has not been started yet. It provides the node ID, which a transport may need.
@@ -96,8 +96,9 @@ impl<S: Storage, R: Runtime> OpenedStore<S, R> {
     }
 }
 
-/// Creates the initial replicas of a bootstrapping node: those that the initial cluster map assigns to it, or all if there
-/// is no map. A range for which the map lists too few nodes starts with the first of them as its only voter.
+/// Creates the initial replicas of a bootstrapping node: one for each range that the initial cluster map assigns to the
+/// node, or for every range if there is no map. A range for which the map lists too few nodes starts with the first of them
+/// as its only voter.
 async fn bootstrap<S: Storage, R: Runtime>(
     store: &RangeStore<S, R>,
     map: Option<&ClusterMap>,
@@ -224,7 +225,7 @@ fn replica_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options 
         max_uncommitted_bytes: (ring.max_uncommitted_bytes)
             .max(usize::from(is_standalone) * env.command_memory.max_bytes),
         announces_commits: is_standalone,
-        // Where writes are not synced, an append waits only for the occasional rotation of the WAL, which is three fsyncs.
+        // Unless every write is synced, an append waits only for the occasional rotation of the WAL, which is three fsyncs.
         append_timeout_ms: match options.store.sync {
             Sync::Always => ring.append_timeout_ms,
             Sync::EverySecond | Sync::No => {

@@ -75,12 +75,12 @@ struct PendingRequest {
     fallback: Outcome,
 }
 
-/// The pending requests of one shard, or those to other nodes.
+/// A table of pending requests. Each shard has one, and another holds the requests to other nodes.
 pub struct PendingRequests {
     pending: Queue<PendingRequest>,
     next: RequestId,
-    /// Whether the node has been closed. No tick or packet will complete a request any more, so new ones get their fallback
-    /// immediately.
+    /// Whether the node has been closed. No tick or packet will complete a request any more, so new requests get their
+    /// fallback outcome immediately.
     is_closed: bool,
 }
 
@@ -94,7 +94,7 @@ impl PendingRequests {
         }
     }
 
-    /// Adds a request to a group, and returns its ID. If the deadline passes, its outcome is `fallback`.
+    /// Adds a request to a group, and returns its ID. If the deadline passes, the request's outcome is `fallback`.
     pub fn add(&mut self, group: &RequestGroup, deadline_ms: u64, fallback: Outcome) -> RequestId {
         let index = group.add(self.is_closed.then(|| fallback.clone()));
         if !self.is_closed {

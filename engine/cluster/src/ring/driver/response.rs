@@ -4,7 +4,7 @@
 use crate::ring::effect::Outcome;
 use trilith_redis::command::{Command, Reply};
 
-/// How long a request waits for its range to have a leader, and how long after its arrival a write may be appended.
+/// How long a request waits for its range to have a leader. Also the maximum time from a write's arrival to its append.
 pub const RETRY_TIMEOUT_MS: u64 = 5_000;
 
 /// The maximum size of an atomic write.

@@ -1,4 +1,4 @@
-//! Decides how each command of a batch is executed. A route is final, unless its write turns out to be
+//! Decides how each command of a batch is executed. A route is final, unless the command is a write that turns out to be
 //! [too large](super::response::Failure::TooLarge) for an entry.
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ pub const NO_KEY: Reply = Reply::error("ERR this command has no key to route by"
 /// An MSET or DEL with up to this many arguments has no per-slot part that can exceed the quota of a log entry.
 const MAX_SCATTERED_ARGS: usize = 10_000;
 
-/// A transaction with more value-returning commands than this ends its group of commands that are submitted together.
+/// A transaction with more value-returning commands than this is the last of the commands submitted together.
 const MAX_PIPELINED_VALUES: usize = 256;
 
 /// Fields that expire within this margin may have expired by the time that an entry routed now is applied.
@@ -28,7 +28,7 @@ const EXPIRY_MARGIN_MS: u64 = 1_000;
 /// The execution path of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
-    /// One operation on the log of this range.
+    /// One operation on the log of the given range.
     Range(RangeId),
     /// One operation for each of the command's slots.
     Scatter,
@@ -75,7 +75,7 @@ impl Route {
             }
             (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
             (_, (_, Command::MGet(_) | Command::Exists(_))) if !can_span_ranges => Self::Scatter,
-            // Writes share one overlay (write buffer): with one each, every write would wait for the previous one.
+            // Writes share one overlay (write buffer): with separate overlays, every write would wait for the previous one.
             _ => spanning(!command.is_write()),
         }
     }
@@ -139,8 +139,8 @@ impl<S: Storage, R: Runtime> Router<S, R> {
                 |part: &Command| matches!(part.split_database().1, Command::Rename { .. });
             is_stale |= command.parts().iter().any(renames);
             let route = match Route::of(command, self.env.mode, can_span_ranges) {
-                // On an overlay (a private write buffer), a large write is logged incrementally and its reply is paged.
-                // This must be decided now: by the time that an entry is rejected, the commands submitted after it have
+                // On an overlay (a private write buffer), a large write is logged incrementally and its reply is paged. The
+                // route must be chosen now: by the time that an entry is rejected as too large, later commands have
                 // overtaken it.
                 Route::Range(range) if command.may_be_large() => {
                     let earlier = &commands[std::mem::replace(&mut counted, index)..index];
@@ -176,7 +176,7 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             command.may_read_whole_value()
                 && (is_unknown() || !store.is_small_read(command, time_ms()))
         };
-        // Run as a log entry, the command would block all later entries while it skips expired fields.
+        // If it ran as a log entry, the command would block all later entries while it skips expired fields.
         let may_skip_expired = |command: &Command| {
             command.may_walk_hash()
                 && (is_unknown()

@@ -7,7 +7,8 @@ use super::Components;
 use trilith_store::{Runtime, Storage};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(25);
-/// Driver ticks between ticks of the replicas. There are many replicas, and this is still twice the heartbeat rate.
+/// Driver ticks between replica ticks. Replicas tick less often because there are many of them, but still at twice the
+/// heartbeat rate.
 const TICKS_PER_REPLICA_TICK: u64 = 2;
 /// Ticks between refreshes of the cluster view, and between health checks.
 const VIEW_REFRESH_TICKS: u64 = 4;
@@ -54,7 +55,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         }
         self.eviction.enforce();
         self.watches
-            .maintain(tick.is_multiple_of(LEASE_RENEWAL_TICKS));
+            .update_leases(tick.is_multiple_of(LEASE_RENEWAL_TICKS));
         if tick.is_multiple_of(RECLAIM_TICKS) {
             self.env.store.ranges().reclaim();
         }

@@ -8,7 +8,7 @@ use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Driver<S, R> {
-    /// Checks the node's health now. The periodic tick also does, but its thread may be blocked in a write.
+    /// Checks the node's health now. The periodic tick runs the same check, but its thread may be blocked in a write.
     pub fn check_health(&self) -> Diagnosis {
         self.inner.health.check()
     }
@@ -60,8 +60,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.health.witness.verify(node, address, claim)
     }
 
-    /// Applies a peer's decision on whether to admit this node. This node must have admitted that peer. Verdicts of other
-    /// peers must be ignored, as they may be running from copied data directories.
+    /// Applies a peer's decision on whether to admit this node. Call this only for a peer that this node has admitted: any
+    /// other peer may be running from a copied data directory.
     pub fn apply_verdict(&self, witness: NodeId, verdict: AdmissionVerdict) {
         if self.inner.health.witness.on_verdict(witness, verdict) {
             self.inner.health.mark_lagging();
@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.health.witness.is_rolled_back()
     }
 
-    /// The rejection by a peer that has stopped the node, if any. The node's process should then exit.
+    /// The peer's rejection that caused this node to stop, if any. The node's process should then exit.
     pub fn fatal_verdict(&self) -> Option<&AdmissionVerdict> {
         self.inner.health.witness.fatal_verdict()
     }

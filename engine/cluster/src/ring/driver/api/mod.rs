@@ -80,7 +80,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         &self.inner.env.store
     }
 
-    /// Supplies a cluster map saved before the node started. It is adopted if it is newer than the one in the store.
+    /// Supplies a cluster map saved before the node started. The node adopts the map if it is newer than the one in the
+    /// store.
     pub fn restore_map(&self, map: &ClusterMap) {
         self.inner.admin.adopt_map(map);
     }
@@ -95,8 +96,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.env.store.commands().add_listener(listener);
     }
 
-    /// Registers the handler for requests from other nodes' hosts. Forwarded scripts wait until it is set. A second call is
-    /// ignored.
+    /// Registers the handler for requests from other nodes' hosts. Forwarded scripts wait until the handler is set. A
+    /// second call is ignored.
     pub fn set_service(&self, service: Arc<dyn Service>) {
         self.inner.env.service.get_or_init(|| service);
     }
@@ -232,9 +233,9 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Runs a command that [may block](Command::may_block), waiting until it finds data or times out.
     /// [`execute`](Self::execute) tries such a command only once.
     ///
-    /// `cancel` is first polled when the wait begins, or after a wait for a leader. Once it is ready, the wait ends with
-    /// its reply, unless an in-flight pop gets an element. Dropping the returned future instead may lose the elements of
-    /// in-flight pops.
+    /// `cancel` is first polled when the wait begins, or after a wait for a leader. Once `cancel` is ready, its output is
+    /// returned as the reply, unless an in-flight pop gets an element. Dropping the returned future instead may lose the
+    /// elements of in-flight pops.
     pub async fn execute_blocking(
         &self,
         command: Command,
@@ -277,7 +278,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
             .try_execute_sync(command, consistency, out)
     }
 
-    /// Sets whether expired keys are removed automatically, which is the default. Clients do not see them either way.
+    /// Sets whether expired keys are removed automatically, which is the default. Clients never see expired keys,
+    /// regardless of this setting.
     pub fn set_active_expiry(&self, is_enabled: bool) {
         self.inner.expiry.set_enabled(is_enabled);
     }
@@ -296,25 +298,25 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.shards.input(range, Input::Handover { to });
     }
 
-    /// Transfers the leadership of all ranges that have another voter, and rejects incoming transfers from then on. Returns
-    /// once the transfers have completed and propagated and the writes that waited for them have replies, or after three
-    /// seconds.
+    /// Transfers the leadership of all ranges that have another voter, and rejects incoming transfers from then on. Waits
+    /// up to three seconds for the transfers to complete and propagate, and for the writes that they delayed to get
+    /// replies.
     pub async fn step_down(&self) {
         self.inner.admin.step_down().await;
     }
 
-    /// Recreates a range that has no replica left on any node. It starts empty, except that the meta range starts with this
-    /// node's newest cluster map.
+    /// Recreates a range that has no replica left on any node. The range starts empty, except that the meta range starts
+    /// with this node's newest cluster map.
     ///
     /// # Errors
-    /// `Invalid` if this node has a replica or another node claims to lead the range; `Unknown` if it has no leader in
-    /// time; storage errors.
+    /// `Invalid` if this node has a replica or another node claims to lead the range; `Unknown` if the range has no leader
+    /// in time; storage errors.
     pub async fn recreate_range(&self, range: RangeId) -> Result<()> {
         self.inner.admin.recreate_range(range).await
     }
 
-    /// Makes the local replica the range's only member, after too many others are permanently lost. Writes that only the
-    /// other replicas had are lost.
+    /// Makes the local replica the range's only member, after too many other replicas are permanently lost. Writes that
+    /// only the other replicas had are lost.
     ///
     /// # Errors
     /// `Invalid` if the range has a leader or the local replica has no data; `Unknown` on timeout.
@@ -323,7 +325,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// Pins a range at one index for a full scan. The pinned state includes every write acknowledged before this call. Any
-    /// replica that follows the range's leader can serve it.
+    /// replica that follows the range's leader can serve the backup.
     ///
     /// # Errors
     /// `Invalid` if this node has no replica; `Failed` if the replica was not confirmed to be up to date in time; storage

@@ -1,9 +1,9 @@
 //! Prevents the blocked clients of one node from starving those of another, in standalone mode.
 //!
 //! The leader's clients see a push first, and would win every element. Each node therefore announces its longest-waiting
-//! client for a key to the others, if that client is still waiting after the key has changed. Nodes with newer clients
-//! reserve one element for it. This only orders the attempts: the log still decides who gets an element, and a lost
-//! message costs a short delay.
+//! client for a key to the others, if that client is still waiting after the key has changed. A node whose own clients
+//! arrived later reserves one element for the announced client. Reservations only order the attempts: the log still decides
+//! who gets an element, and a lost message costs a short delay.
 
 use super::queues::{ClientId, QueueId};
 use crate::ring::ids::NodeId;
@@ -17,7 +17,7 @@ pub(super) const MAX_ANNOUNCED_KEY_BYTES: usize = 1_024;
 pub(super) const ANNOUNCEMENT_DELAY_MS: u64 = 50;
 /// An announcement expires unless it is repeated within this time.
 const ANNOUNCEMENT_TTL_MS: u64 = 300;
-/// An element is reserved for a remote client for at most this long, in case its node cannot pop it.
+/// An element is reserved for a remote client for at most this long, in case the client's node cannot pop the element.
 const RESERVATION_TIMEOUT_MS: u64 = 250;
 /// The interval after which the same client gets a new reservation.
 const RESERVATION_INTERVAL_MS: u64 = 1_000;

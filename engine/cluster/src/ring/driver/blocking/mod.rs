@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         self.waiters.stats()
     }
 
-    /// Wakes every client to retry. On a stopped node, each then gets an error.
+    /// Wakes every client to retry. On a stopped node, the retry returns an error.
     pub fn wake_all(&self) {
         self.waiters.poll(|_| true);
     }
@@ -134,8 +134,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     }
 
     /// Makes a new client's first attempt, and returns its reply unless it must wait. A pop is submitted only if a key has
-    /// more elements than waiting clients: it must not overtake them, and clients that find their keys empty must not fill
-    /// the log with failed pops.
+    /// more elements than waiting clients: the new client must not overtake waiting ones, and clients that find their keys
+    /// empty must not fill the log with failed pops.
     async fn first_attempt(
         &self,
         request: &Request,
@@ -179,7 +179,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     ) -> Result<(), Reply> {
         while let Some(mut pass) = run_until(end.as_mut(), registration.next_pass()).await? {
             let queue = &pass.queue;
-            // Retry a probe that another node serves: its state may be stale, and polling may stop before the next probe.
+            // Retry a probe that another node serves: that node's state may be stale, and polling may stop before the next
+            // probe.
             let may_be_stale = !self.applies_locally(queue.range);
             let probe = queue.source.probe(queue.database, &queue.key);
             // A probe has no effect, so unlike a pop it may be abandoned.
@@ -244,7 +245,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         self.announce_waiters();
     }
 
-    /// Notifies the other members of the local clients that they should not overtake; see [`fairness`].
+    /// Announces long-waiting local clients to the other members, whose own clients should not overtake them; see
+    /// [`fairness`].
     fn announce_waiters(&self) {
         if self.env.mode != Mode::Standalone || self.cluster.is_single_node() {
             return;

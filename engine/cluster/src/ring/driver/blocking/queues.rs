@@ -39,7 +39,7 @@ pub trait PermissionCheck: Debug + MaybeSend + MaybeSync {
     fn denial(&self) -> Option<Reply>;
 }
 
-/// Clients are numbered in the order of their arrival.
+/// The ID of a blocked client. IDs increase in the order of arrival.
 pub(super) type ClientId = u64;
 
 /// Identifies a queue. The ordering keeps the queues of one range, and of one key, adjacent.
@@ -63,9 +63,10 @@ enum ReadyCause {
 #[derive(Debug, Default)]
 struct Queue {
     clients: BTreeSet<ClientId>,
-    /// Set if the key may have changed since it was last probed. A client's keys are served in this order.
+    /// Set if the key may have changed since it was last probed. The serial number determines the order in which a client's
+    /// keys are served.
     ready_since: Option<(u64, ReadyCause)>,
-    /// Set while a task is serving the queue, to the reason that the queue became ready.
+    /// The reason that the queue became ready, while a pass is in progress; otherwise `None`.
     active_pass_cause: Option<ReadyCause>,
     /// The serial number of the last change of the key.
     last_change: u64,
@@ -104,7 +105,7 @@ enum State {
     /// The client's first attempt is in progress.
     Arriving,
     Idle,
-    /// The task that serves one of the client's queues is running its command.
+    /// The task that serves one of the client's queues is running the client's command.
     Claimed,
     /// The wait has ended, with or without a reply.
     Done(Option<Reply>),
@@ -232,7 +233,7 @@ impl Queues {
         }
     }
 
-    /// Marks queues as changed and ready, starting at `first` and for as long as they match.
+    /// Marks consecutive queues as changed and ready, from `first` until `matches` returns false.
     pub(super) fn set_ready_from(&mut self, first: &QueueId, matches: impl Fn(&QueueId) -> bool) {
         let ids = self.queues.range(first..).map(|(id, _)| id);
         let ids: Vec<QueueId> = ids.take_while(|id| matches(id)).cloned().collect();
@@ -261,7 +262,7 @@ impl Queues {
         supply.saturating_sub(reserved)
     }
 
-    /// Returns the oldest client of each queue, if it is still waiting after a change of its key.
+    /// Returns the oldest client of each queue, if that client is still waiting after the queue's key has changed.
     pub(super) fn starved_waiters(&self, now_ms: u64) -> Vec<OldestWaiter> {
         let oldest = self.queues.iter().filter_map(|(id, queue)| {
             let mut clients_in = self.clients_in(id);
@@ -316,7 +317,7 @@ impl Queues {
     }
 
     /// Whether the queue is being served as a retry, while another key of its first idle client has an unprocessed change.
-    /// The probe may have seen a transaction that changed the other key first.
+    /// In that case the probe may have seen a transaction that changed the other key first.
     fn may_serve_out_of_order(&self, id: &QueueId) -> bool {
         let is_retry = |queue: &Queue| queue.active_pass_cause == Some(ReadyCause::Retry);
         let has_changed =

@@ -61,7 +61,7 @@ impl Waiters {
         let queue_of = |key: &Bytes| QueueId {
             range: self.mode.range_of(key),
             database: wait.database,
-            // A queue may outlive this client, and must not keep its input buffer.
+            // A queue may outlive this client, and must not keep the client's input buffer alive.
             key: Bytes::copy_from_slice(key),
             source: wait.source.clone(),
         };
@@ -205,8 +205,8 @@ impl Drop for QueueRegistration<'_> {
     }
 }
 
-/// Exclusive access for one pass over a queue: probing its key and serving its clients. If it is dropped unfinished, the
-/// next client starts another pass.
+/// A guard with exclusive access to a queue for one pass: probing the key and serving the clients. If the guard is dropped
+/// before the pass finishes, the next client starts another pass.
 pub(super) struct QueuePass<'a> {
     pub(super) queue: QueueId,
     waiters: &'a Waiters,

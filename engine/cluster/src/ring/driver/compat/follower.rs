@@ -24,7 +24,7 @@ use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply, conditional_payload};
 use trilith_store::{Runtime, Storage};
 
-/// Pauses this node's writes to a range until it is dropped.
+/// A guard that pauses this node's writes to a range. Dropping the guard ends the pause.
 struct PauseGuard<'a>(&'a AtomicUsize);
 
 impl Drop for PauseGuard<'_> {
@@ -114,7 +114,7 @@ impl<S: Storage, R: Runtime> FollowerScripts<S, R> {
         let _turn = executor.lock_queue(batch.first()).await;
         let pause = PauseGuard(self.write_pause_counts.get(range as usize).ok_or(RETRY)?);
         pause.0.fetch_add(1, Relaxed);
-        // A no-op entry as a barrier: once it is applied, so are all in-flight writes.
+        // Log a no-op entry as a barrier: once it is applied, all writes that were in flight have been applied.
         let barrier = self.log_conditional(range, conditional_payload(&[], None), 0);
         barrier.await.map_err(|_| Failure::NoLeader)?;
         self.try_run(executor, batch, range).await?.ok_or(RETRY)

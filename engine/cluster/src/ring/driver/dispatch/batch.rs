@@ -50,7 +50,7 @@ impl CommandBatch {
         self.commands.iter().any(Command::is_write)
     }
 
-    /// Returns the memory used by completed replies that wait for those of earlier commands.
+    /// Returns the memory used by completed replies that are buffered until earlier commands complete.
     pub fn buffered_bytes(&self) -> usize {
         let bytes = |result: &PendingResult| match result {
             PendingResult::Done(Ok(reply)) => reply.memory_bytes(),

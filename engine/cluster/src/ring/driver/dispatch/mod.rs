@@ -102,7 +102,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         }
     }
 
-    /// Executes a batch's commands and removes them from it. With a `client`, it may stop early once the replies are large.
+    /// Executes commands and removes them from `batch`. With a `client`, execution may stop early once the replies are
+    /// large.
     pub async fn execute_prefix(
         &self,
         batch: &mut CommandBatch,
@@ -157,7 +158,8 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         execution.buffer.responses
     }
 
-    /// Whether the client disconnected during an outage, so that a write outside its batch must also be dropped.
+    /// Whether the client disconnected during an outage, in which case even its writes that are not in `batch` must be
+    /// dropped.
     pub fn is_abandoned(&self, batch: &mut CommandBatch, client: &dyn Client) -> bool {
         let caller = Caller::new(client, batch.is_abandoned);
         self.check_client_disconnect(batch, &caller);

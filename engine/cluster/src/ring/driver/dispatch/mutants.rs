@@ -12,8 +12,8 @@ use trilith_store::{Runtime, Storage};
 type BoxedResponses<'a> = Pin<Box<dyn Task<Vec<Response>> + 'a>>;
 
 impl<S: Storage, R: Runtime> Dispatcher<S, R> {
-    /// Applies the enabled mutations: drops the watches of transactions, or splits transactions. In the latter case, runs
-    /// all commands and returns their responses.
+    /// Applies the enabled mutations: drops the watches of transactions, or splits transactions. If it splits a
+    /// transaction, it also runs all commands and returns their responses.
     pub(super) async fn apply_mutations(
         &self,
         commands: &mut Vec<Command>,

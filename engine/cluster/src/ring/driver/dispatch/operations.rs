@@ -1,5 +1,5 @@
-//! Executes commands that go directly to their ranges' logs: as one pipeline if all the ranges are on the single-replica
-//! fast path, which bypasses Raft, and otherwise as operations that `Proposer` proposes and retries.
+//! Executes commands that go directly to their ranges' logs: as one pipeline if all the ranges are owned ranges, which
+//! bypass Raft, and otherwise as operations that `Proposer` proposes and retries.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         let mut run = &execution.batch.commands[execution.next()..][..routes.len()];
         let (log, consistency) = (&self.logs.solo, execution.consistency);
         let is_owned = |route: &Route| route.range().is_some_and(|range| log.owns(range));
-        // The single-replica fast path cannot satisfy a quorum above 1, and its pipelines do not record the author.
+        // A pipeline on owned ranges cannot satisfy a quorum above 1, and does not record the author (a connection ID).
         let is_solo = consistency.author.is_none()
             && consistency.w.max(consistency.r) <= 1
             && routes.iter().all(is_owned);
@@ -191,7 +191,7 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if is_atomic && ops.iter().map(|op| op.payload.len()).sum::<usize>() > MAX_ATOMIC_BYTES {
             return Err(ATOMIC_WRITE_TOO_LARGE);
         }
-        // Each part but the last is linked to the next one.
+        // On a single node, each part but the last is atomic with the next, so the whole command is atomic.
         for op in ops.iter_mut().rev().skip(1) {
             op.is_atomic_with_next = is_atomic;
         }

@@ -69,7 +69,7 @@ impl<S: Storage, R: Runtime> BuildRunner<S, R> {
         }
     }
 
-    /// Builds a value. It is garbage-collected unless it is linked to a key before `owner` releases its key lock.
+    /// Builds a value. The value is garbage-collected unless it is stored under a key before `owner` releases its key lock.
     pub(super) async fn build(
         self: Arc<Self>,
         plan: BuildPlan,
@@ -317,8 +317,8 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             error => return Err(BuildError::Failed(into_reply(error))),
         }
         self.progress.increment_count += 1;
-        // Check the source keys often at first, when writes that were in flight before the key lock was taken are
-        // applied.
+        // Check the source keys most often early in the build: writes that were already in flight when the key lock was
+        // taken are applied then.
         let must_check = self.progress.increment_count.is_power_of_two();
         match must_check && Box::pin(self.has_source_changed()).await? {
             true => Err(BuildError::Invalidated),

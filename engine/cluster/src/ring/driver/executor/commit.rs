@@ -1,5 +1,5 @@
-//! The commit path for jobs. A batch first runs optimistically if that is worthwhile. Then other writes are blocked, the
-//! batch is validated or run, and its writes are committed.
+//! The commit path for jobs. A batch first runs speculatively if that is worthwhile. Then other writes are paused, the
+//! speculative run is validated (or the batch runs, if it has no valid run), and the batch's writes are committed.
 
 use super::Executor;
 use super::job::{Deadline, Job, JobBatch, KeyScope, Progress};
@@ -72,8 +72,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             return Ok(output.progress);
         }
 
-        // Only one task at a time can block a replica's write admission, and unlike on a single node, others are not
-        // queued.
+        // Only one task at a time can pause a replica's writes. Unlike a single node, a replica does not queue competing
+        // tasks, so serialize them here.
         let _turn = match log {
             RangeLog::Solo(_) => None,
             RangeLog::Replicated(_) => self.lock_queue(batch.first()).await,
@@ -104,7 +104,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let (effects, consistency) = (&mut output.effects, batch.consistency());
         (exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX))).await?;
         if log.is_solo() {
-            // The effects are applied, so the replies stand even if this fails.
+            // The effects are applied, so the replies remain valid even if logging the expiry fails.
             self.logs
                 .log_expiry(&effects.ranges_with_expired, time_ms)
                 .await;
@@ -146,8 +146,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         // `WATCH`, scans and key counts are exact only while no write is being applied.
         let is_isolated =
             !output.has_scanned_keyspace && !batch.commands().any(Command::has_watches);
-        // On a replicated log, the run is not final if it saw an expired key, which must be logged while other writes are
-        // blocked (rule 11), or if the term has changed, because the state may have been replaced.
+        // On a replicated log, the run is not final if it saw an expired key: the expiry must be logged while other writes
+        // are paused (rule 11). Nor is it final if the term has changed: the state may have been replaced.
         let is_current = |term| {
             output.effects.ranges_with_expired.is_empty()
                 && self.shards.term_as_leader(range) == Some(term)
@@ -178,8 +178,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         Ok(is_unchanged.await?)
     }
 
-    /// Adds a receipt for each forwarded job that wrote: its result, which the forwarding node can find in the log if the
-    /// leader fails. A read-only job needs none, because it is safe to retry.
+    /// Adds a receipt for each forwarded job that wrote. The receipt holds the job's result, which the forwarding node can
+    /// find in the log if the leader fails. A read-only job needs no receipt, because it is safe to retry.
     fn add_receipts(&self, batch: JobBatch<'_>, output: &mut RunOutput) {
         for (job, progress) in batch.0.iter().zip(&output.progress) {
             if let Some(origin) = job.origin.filter(|_| progress.has_written) {

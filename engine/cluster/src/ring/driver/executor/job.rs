@@ -21,7 +21,7 @@ use trilith_redis::command::{BuiltValue, Command, Reply, SearchResult, SearchRes
 pub enum KeyScope {
     /// Any key: this node is the whole cluster.
     All,
-    /// The keys of one slot in this range.
+    /// The keys of one slot in the given range.
     Range(RangeId),
     /// No key: the script declares none, in cluster mode.
     #[default]
@@ -55,7 +55,7 @@ pub struct Job {
     pub origin: Option<CallOrigin>,
     pub deadline: Deadline,
     pub slow: Mutex<SlowJobState>,
-    /// Scan results gathered concurrently with other writes, for reuse by the run that blocks them.
+    /// Scan results gathered concurrently with other writes, for reuse by the run during which those writes are paused.
     pub scans: Mutex<ScanCache>,
     pub searches: Mutex<SearchResults>,
     pub result: Mutex<Option<Result<Progress, Outcome>>>,
@@ -90,7 +90,7 @@ pub struct SlowJobState {
 pub enum Dependency {
     /// The release of this owner's key lock.
     KeyLockRelease(u64),
-    /// The result of this search for the fields without a TTL in a mostly expired hash.
+    /// The result of a search for the fields without a TTL in a mostly expired hash.
     Search(Pin<Box<dyn Task<trilith_store::Result<SearchResult>>>>),
     /// A large value, which `task` builds from the keys in `sources`.
     Build {

@@ -39,7 +39,7 @@ impl<S: Storage, R: Runtime> Drop for KeyLockGuard<'_, S, R> {
     }
 }
 
-/// Manages the advisory key locks of this node and of others.
+/// Manages the advisory key locks held by this node and by other nodes.
 pub struct KeyLocks<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     cluster: Arc<Cluster<S, R>>,
@@ -53,8 +53,8 @@ impl<S: Storage, R: Runtime> KeyLocks<S, R> {
         }
     }
 
-    /// Acquires a key lock, or fails with the owner of a conflicting one. Two commands that build large values and
-    /// overwrite their common source key would otherwise invalidate each other.
+    /// Acquires a key lock, or fails with the owner of a conflicting one. Without this mutual exclusion, two commands that
+    /// build large values and overwrite their common source key would invalidate each other's builds.
     pub fn try_acquire(&self, owner: u64, keys: &[Bytes]) -> Result<KeyLockGuard<'_, S, R>, u64> {
         let hashes = keys.iter().map(|key| hash_key(key));
         self.env.store.key_locks().try_lock(owner, hashes)?;

@@ -2,11 +2,11 @@
 //! watches or scans, potentially large writes, and multi-slot commands on a single node. Only their effects, the resulting
 //! writes, are logged.
 //!
-//! They run on the range's leader, to which other nodes forward them (`remote`). All queued jobs run sequentially on one
-//! overlay (`run`) while other writes are blocked, and are committed together (`commit`).
+//! These commands run on the range's leader, to which other nodes forward them (`remote`). All queued jobs run sequentially
+//! on one overlay (`run`) while other writes are blocked, and are committed together (`commit`).
 //!
-//! A command that proves slow is rerun by itself on a separate thread (`slow`), without blocking anything. Only if
-//! concurrent writes invalidate its result does it run once more with writes blocked.
+//! A command that proves slow is rerun by itself on a separate thread (`slow`), without blocking anything. If concurrent
+//! writes invalidate the result, the command runs once more with writes blocked.
 
 mod build;
 mod commit;
@@ -175,7 +175,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         }
     }
 
-    /// Runs a local client's job. It is abandoned if it is blocked on a stalled disk and this node no longer leads the
+    /// Runs a local client's job. The job is abandoned if it is blocked on a stalled disk and this node no longer leads the
     /// range.
     async fn run_local_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
         let is_deposed =

@@ -21,9 +21,9 @@ use trilith_store::abort::Abort;
 use trilith_store::ranges::{Changes, Records};
 use trilith_store::{Runtime, Storage};
 
-/// The number of times that a batch may be rerun after a cache miss. A script that needs more becomes a slow job.
+/// The number of times that a batch may be rerun after a cache miss. A script that needs more reruns becomes a slow job.
 const MAX_CACHE_MISSES: u32 = 4;
-/// Limits how long a batch keeps starting further scripts, because it blocks other writes.
+/// Limits how long a batch keeps starting further scripts, because other writes are paused while the batch runs.
 const MAX_BATCH_TIME: Duration = Duration::from_millis(5);
 
 /// The result of running a batch of jobs.
@@ -64,7 +64,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let seed = (job.slow.lock().seed).unwrap_or_else(|| env.runtime.seed());
         let scope = Scope {
             params: self.cluster.overlay_params(),
-            // The AOF may be enabled on a replica by the time that it applies the effects.
+            // The AOF may be enabled on a replica by the time that the replica applies the effects.
             has_journal: true,
             logs_effects: true,
             is_delete_only: env.is_delete_only(),
@@ -80,7 +80,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         Ok(output)
     }
 
-    /// Runs a command without scripts, which may use the whole memory quota and reply in pages.
+    /// Runs a command that contains no script. The command may use the whole memory quota and reply in pages.
     async fn run_large(
         &self,
         job: &Job,
@@ -132,7 +132,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let scans = Mutex::new(ScriptScans::new(ReplyQuota::new(store.max_command_bytes())));
         cache.lock().rewind();
         let (mut overlay, mut attempts) = (store.overlay(), 0);
-        // The time is read after the state is pinned, so that no entry in that state is later.
+        // The time is read after the state is pinned, so that no entry in that state has a later timestamp.
         let clock_ms = speculative_range.map_or(0, |range| self.logs.time_of(range));
         scope.now_ms = scope.now_ms.max(clock_ms);
         let mut run = |records: &dyn Records| {

@@ -8,7 +8,7 @@ use trilith_redis::command::{Command, Reply, ReplyQuota};
 
 /// The scans of one script, over all its runs.
 pub(super) struct ScriptScans {
-    /// The initial scans of the last run with their replies, in order.
+    /// A prefix of the last run's scans, in order, each with its reply.
     recorded: Vec<(Command, Reply)>,
     quota: ReplyQuota,
     /// The number of recorded scans that the current run has consumed.
@@ -29,7 +29,7 @@ impl ScriptScans {
         }
     }
 
-    /// Called before each run.
+    /// Restarts the replay at the first recorded scan. Called before each run.
     pub(super) fn rewind(&mut self) {
         self.position = 0;
     }

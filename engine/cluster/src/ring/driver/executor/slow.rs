@@ -119,7 +119,8 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         self.offload(None, task).await;
     }
 
-    /// Runs a task on another thread. On the current thread it would delay the leader's heartbeats and cause an election.
+    /// Runs a task on another thread. On the current thread, the task would delay the leader's heartbeats and cause an
+    /// election.
     async fn offload(&self, script: Option<&Arc<dyn Script>>, task: Pin<Box<dyn Task>>) {
         // The permit is released when the task finishes or is dropped.
         let running = Arc::new(Semaphore::new(1));

@@ -141,10 +141,10 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         self.cluster.request(to, timeout_ms, read).await
     }
 
-    /// Counts or scans the keys that this node serves. Returns `None` if its replicas may be staler than `level` allows.
-    /// Cluster mode does not confirm leadership, which would take a round of messages for every range.
+    /// Counts or scans the keys that this node serves. Returns `None` if its replicas may be staler than `level` allows. In
+    /// cluster mode, leadership is not confirmed, because that would take a round of messages for every range.
     pub async fn read_keys_locally(&self, command: &Command, level: ReadLevel) -> Option<Reply> {
-        // List the ranges first: the check below would not cover a range whose leadership is won after it.
+        // List the ranges first: the check below would not cover a range that this node starts to lead after the check.
         let ranges = &self.shards.served_ranges();
         // A new leader may not yet have applied writes that its predecessor acknowledged.
         let is_applying_previous_terms =
@@ -217,8 +217,8 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(self.env.store.database_counts(ranges).await?[usize::from(database)].keys)
     }
 
-    /// Returns the key at a random position. The position comes from the host's generator, because a read has no log entry
-    /// and so no seed.
+    /// Returns the key at a random position. The position comes from the host's random number generator, because a read has
+    /// no log entry to supply a seed.
     async fn random_key(&self, ranges: &[RangeId], database: u8) -> Result<Reply> {
         let mut counts = Vec::with_capacity(ranges.len());
         for &range in ranges {
@@ -262,7 +262,7 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         Ok(Reply::Array(found))
     }
 
-    /// Visits the live keys of a database in a range that may match a pattern, in order, until `visit` fails.
+    /// Visits, in order, the live keys of `namespace` that may match `glob`, until `visit` fails.
     async fn try_for_each_key<E>(
         &self,
         namespace: Namespace,

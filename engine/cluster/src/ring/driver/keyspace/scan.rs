@@ -16,7 +16,8 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// The maximum number of keys that one SCAN examines in key order, regardless of COUNT.
 const MAX_SCAN_COUNT: usize = 100_000;
-/// The size of a page in hash order. Each such page reads its whole range, so it is large regardless of COUNT.
+/// The size of a page in hash order. Each such page requires reading the whole range, so pages are large regardless of
+/// COUNT.
 const MAX_HASH_PAGE_BYTES: usize = 2 << 20;
 
 /// A SCAN request, and the keys collected for its reply so far.
@@ -28,7 +29,7 @@ struct ScanPage<'a> {
     budget: KeyBudget,
 }
 
-/// The keys of a page whose hashes are in `start..end`. The interval shrinks until they fit.
+/// The keys of a page whose hashes are in `start..end`. The interval shrinks until the keys fit in `MAX_HASH_PAGE_BYTES`.
 struct HashPage {
     start: u64,
     end: u64,

@@ -1,8 +1,8 @@
 //! Key scans for transactions and scripts.
 //!
 //! KEYS, SCANRANGE and RANDOMKEY may skip over any number of deleted or expired keys, which must not happen while other
-//! writes are blocked. Each scan therefore first runs concurrently with writes. When it is repeated, its reply can contain
-//! only the keys that it found and the keys [written since](WrittenKeys).
+//! writes are blocked. Each scan therefore first runs concurrently with writes. When the scan is repeated, its reply can
+//! contain only the keys that the first run found and the keys [written since](WrittenKeys).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const MAX_CACHED_SCANS: usize = 1024;
 /// Above this many keys, looking up each result of a SCANRANGE is usually slower than scanning again.
 const MAX_CHECKED_KEYS: usize = 50_000;
 
-/// The cached scan replies of one request. Each is used at most once per run, so that two calls of RANDOMKEY differ.
+/// The cached scan replies of one request. Each reply is used at most once per run, so that two calls of RANDOMKEY differ.
 #[derive(Default)]
 pub struct ScanCache {
     written: Option<Arc<Mutex<WrittenKeys>>>,
@@ -43,14 +43,15 @@ struct ScanCandidates {
 }
 
 impl ScanCache {
-    /// Called before each run.
+    /// Makes the last run's replies available for reuse. Called before each run.
     pub fn rewind(&mut self) {
         if !self.used.is_empty() {
             (self.unused, self.used_bytes) = (std::mem::take(&mut self.used), 0);
         }
     }
 
-    /// Takes the candidate keys of a scan that has run before. In any case, ensures that later writes are recorded.
+    /// Takes the candidate keys of a scan that has run before. Even if there are none, ensures that later writes are
+    /// recorded.
     fn take(&mut self, command: &Command, recorder: &KeyRecorder) -> Option<ScanCandidates> {
         let (database, _) = command.split_database();
         let recording = self.written.as_ref();
@@ -82,7 +83,8 @@ impl ScanCache {
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    /// Returns the replies to the scans in a command or transaction, computed on the state before it runs.
+    /// Returns the replies to the scans in a command or transaction, computed on the state before the command or
+    /// transaction runs.
     pub async fn run_scans(
         &self,
         command: &Command,

@@ -51,7 +51,7 @@ pub(super) struct KeyRecorder {
 }
 
 impl KeyRecorder {
-    /// Begins a recording, which ends when the result is dropped.
+    /// Begins a recording, which ends when the returned handle is dropped.
     pub(super) fn start_recording(&self) -> Arc<Mutex<WrittenKeys>> {
         let (written, mut recordings) = (Arc::default(), self.recordings.lock());
         recordings.retain(|recording| recording.strong_count() > 0);

@@ -1,4 +1,5 @@
-//! Limits the time in which a client's write can be appended, so that it cannot overtake a later one (rule 17).
+//! Limits the time in which a client's write can be appended, so that it cannot take effect after a later write of that
+//! client (rule 17).
 
 use super::Proposer;
 use super::response_buffer::ResponseBuffer;
@@ -12,7 +13,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// Returns the deadline for the next attempt at `bytes` of writes that became ready to run at `start_ms`.
     ///
     /// # Errors
-    /// The failure of the writes, if no further attempt should be made.
+    /// The failure to report for the writes, if no further attempt should be made.
     #[inline]
     pub fn deadline(
         &self,
@@ -51,7 +52,8 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         }
     }
 
-    /// On a failed node, which ends all requests immediately, waits until no leader can still append a forwarded write.
+    /// If this node has failed, waits until no leader can still append a write that the node forwarded. The wait is needed
+    /// because a failed node ends all requests immediately.
     pub(super) async fn await_forwarded_write_deadline(&self) {
         if self.env.failure().is_some() {
             let shards = self.shards.lock_each();

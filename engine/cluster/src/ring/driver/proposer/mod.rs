@@ -1,5 +1,5 @@
-//! Runs operations until each has a response. They are proposed in rounds (batches that are submitted and awaited
-//! together), so that one connection's operations on a range execute in order, and everything else runs concurrently.
+//! Runs operations until each has a response. Operations are proposed in rounds, each of which is submitted and awaited as
+//! a whole, so that one connection's operations on a range execute in order, and everything else runs concurrently.
 
 mod deadline;
 pub mod read;
@@ -25,8 +25,8 @@ use trilith_redis::command::{ApplyParams, Command, Quota, Reply, payload_with_pa
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
-/// Limits the replies buffered for one batch of proposals: at most this many reads are piggybacked (served when the
-/// preceding write is applied), and at most this many precede any of its writes.
+/// Limits the replies buffered for one round: at most this many reads are piggybacked (served when the preceding write is
+/// applied), and at most this many reads precede any write of the round.
 const MAX_BUFFERED_READS: usize = 32;
 
 /// Runs operations on the logs of their ranges, and retries them.
@@ -153,20 +153,21 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     }
 
     /// Takes the operations that can run now: for each range, the leading sequence of reads or of writes, and the reads
-    /// that can be piggybacked on those writes. If all ranges are on the single-replica fast path, operations run in their
-    /// global order, as in an embedded store, so that a crash leaves a prefix of them.
+    /// that can be piggybacked on those writes. If all the ranges are owned ranges, operations run in their global order,
+    /// as in an embedded store, so that a crash leaves a prefix of them.
     fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, consistency: Consistency) -> Vec<Op<'a>> {
         ops.iter_mut().for_each(|op| op.is_piggybacked = false);
         let starts_with_write = ops.first().is_some_and(Op::is_write);
         let Some(prefix_len) = ops.iter().position(|op| op.is_write() != starts_with_write) else {
             return std::mem::take(ops);
         };
-        // If the storage keeps a space reserve, writes wait for the single-replica fast path, so they too keep their global
-        // order.
+        // If the storage keeps a space reserve, writes wait until their ranges are owned, so operations keep their global
+        // order in that case too.
         if self.env.keeps_reserve() || ops.iter().all(|op| self.logs.solo.owns(op.range)) {
             return ops.drain(..prefix_len).collect();
         }
-        // For each range: whether its first operation is a write, and whether one of the other kind has followed.
+        // For each range: whether its first operation is a write, and whether a switch between reads and writes has since
+        // blocked the range.
         let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
         let (mut piggybacked, mut piggyback_range) = (0, None);
         let is_runnable = |op: &mut Op<'_>| {
@@ -221,7 +222,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         if bytes == 0 {
             return;
         }
-        // A member with a stalled disk soon loses all leaderships, and then has no reason to throttle writes.
+        // A member with a stalled disk soon stops leading any range, and then has no reason to throttle writes.
         let has_peers = || !self.cluster.is_single_node();
         let admitted = self
             .env
@@ -229,7 +230,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             .await;
         let mut ready = admitted.unwrap_or(Ok(()));
         if ready.is_ok() && store.should_read_ahead(ops.len()) {
-            // Only for the single-replica fast path: in other ranges, each replica does its own read-ahead.
+            // Read ahead only for owned ranges: in other ranges, each replica does its own read-ahead.
             let is_local = |op: &&Op<'_>| is_write(op) && self.logs.solo.owns(op.range);
             let (commands, now_ms) = (ops.iter().filter(is_local), self.env.runtime.wall_ms());
             let commands = commands.filter_map(|op| Some((op.command?, now_ms, 0)));

@@ -1,4 +1,4 @@
-//! Reads the state of a range on this node, once a read barrier has permitted it.
+//! Reads the state of a range on this node, after a read barrier.
 
 use std::pin::pin;
 
@@ -50,15 +50,15 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// that this node has notified of a change, by a wake-up or an invalidation, would miss the change and never be
     /// notified again.
     pub(super) fn is_stale(&self, range: RangeId, at: LogId, consistency: Consistency) -> bool {
-        // The index of a replica that has diverged from the leader's log is not comparable. One with a full disk may have
-        // diverged undetected, but it notifies clients of no changes.
+        // The index of a replica that has diverged from the leader's log is not comparable. A replica with a full disk may
+        // have diverged undetected, but it sends clients no change notifications.
         let is_comparable = self.shards.replica_matches(range, |replica| {
             !replica.state().has_diverged
                 && !replica.is_read_only()
                 && !replica.is_stalled()
                 && replica.may_be_stale(consistency.read_level())
         });
-        // Use the store's applied index: the store reports a change before the replica is notified that it is applied.
+        // Use the store's applied index: the store reports a change before the replica learns that the entry is applied.
         is_comparable
             && (self.env.store.ranges().status(range))
                 .is_ok_and(|status| at.index < status.applied.index)

@@ -36,7 +36,7 @@ pub(super) struct Resolver<'r, S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
-    /// Stores the responses to one batch of proposals in the response buffer, and returns the operations to retry.
+    /// Stores the responses to one round of operations in the response buffer, and returns the operations to retry.
     pub async fn resolve_round<'a>(
         &self,
         ops: Vec<Op<'a>>,
@@ -149,7 +149,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
         } else if let Some(reply) = proposer.final_rejection(&outcome) {
             return Resolution::Respond(Ok(reply));
         }
-        // Reads alternate between this node and others.
+        // Retries of a read alternate between this node and other nodes.
         let was_local = op.next_node.is_none() && proposer.shards.has_replica(op.range);
         op.next_node = match outcome {
             Outcome::NotLeader(Some(node)) if node != proposer.env.id => Some(node),

@@ -3,8 +3,8 @@
 //! A pipeline of a thousand reads of large values would otherwise hold all of them in memory. A batch may therefore end
 //! early, at a read after which no write has been submitted. The caller sends the replies so far, and resubmits the rest.
 //!
-//! The replies of writes and of forwarded reads arrive together, and cannot be limited after submission. Such commands that
-//! return values are therefore submitted in a window, which starts small and grows if their replies are short.
+//! The replies of writes and of forwarded reads arrive together, and cannot be limited after submission. Writes that return
+//! values and forwarded reads are therefore submitted in a window, which starts small and grows if their replies are short.
 
 use crate::ring::driver::{Failure, Response};
 use trilith_redis::command::{Command, Reply, ReplyQuota};
@@ -19,7 +19,8 @@ const MAX_WINDOW: usize = 128;
 /// The buffered responses of a batch, and the mapping from its current operations to its commands.
 #[derive(Default)]
 pub struct ResponseBuffer {
-    /// The responses so far. While a command group executes, they are followed by one for each of its operations, in order.
+    /// The responses so far. While a command group executes, the list ends with one element for each of the group's
+    /// operations, in order.
     pub responses: Vec<Response>,
     /// Whether the caller can resubmit the rest of the batch.
     is_resumable: bool,

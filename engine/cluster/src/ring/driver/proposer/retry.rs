@@ -22,7 +22,8 @@ const TOO_MANY_REPLICAS: Reply =
 /// The retry state of one request.
 #[derive(Default)]
 pub struct Attempts {
-    /// The start of the request's timeout: its arrival or, for example for a slow script, its first failure.
+    /// The start of the request's timeout: the time of its arrival or, for some requests such as slow scripts, of its first
+    /// failure.
     start_ms: Option<u64>,
     no_quorum_since_ms: Option<u64>,
     backoff_ms: u64,

@@ -1,4 +1,4 @@
-//! Calls: RPCs by which a range's leader runs scripts, transactions and `WATCH` for other nodes. They are forwarded like
+//! Calls: RPCs by which a range's leader runs scripts, transactions and `WATCH` for other nodes. Calls are forwarded like
 //! writes.
 //!
 //! These types are part of the cluster bus protocol. Postcard encodes variants and fields by position, so their order must
@@ -78,13 +78,13 @@ pub enum JobResult<R> {
     NeedsCode,
 }
 
-/// Encodes a procedure or its result. Returns empty bytes if encoding fails.
+/// Encodes a call's payload or result. Returns empty bytes if encoding fails.
 pub fn encode(value: &impl Serialize) -> Bytes {
     postcard::to_allocvec(value).unwrap_or_default().into()
 }
 
 impl CallPayload {
-    /// Makes one attempt to run the procedure on the remote leader of a range.
+    /// Makes one attempt to run the call on the remote leader of a range.
     pub async fn call<S: Storage, R: Runtime, T: DeserializeOwned>(
         self,
         log: &ReplicatedLog<S, R>,

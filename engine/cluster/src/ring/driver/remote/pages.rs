@@ -154,7 +154,7 @@ impl<S: Storage, R: Runtime> RemotePages<S, R> {
         id
     }
 
-    /// Attaches readers to the paged parts of a reply, which fetch their pages from `node`.
+    /// Attaches a reader to each paged part of a reply. The readers fetch their pages from `node`.
     pub fn import(self: &Arc<Self>, node: NodeId, reply: &mut Reply) {
         reply.attach_pages(&mut |id| {
             self.replies.lock().imported.insert(id, node);

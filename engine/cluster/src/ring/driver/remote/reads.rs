@@ -16,7 +16,7 @@ use trilith_store::{Runtime, Storage};
 /// The maximum number of concurrent reads for other nodes.
 const MAX_SERVED_READS: usize = 4096;
 
-/// Once the replies to a packet exceed this size, its remaining reads are rejected, and the sender retries them.
+/// Once the replies to a packet exceed this size, the packet's remaining reads are rejected, and the sender retries them.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
 /// Serves the reads that other nodes forward.
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime> RemoteReads<S, R> {
     ) -> Outcome {
         let (range, level) = (forwarded.range, forwarded.level);
         let Some(command) = command_in(&forwarded.payload) else {
-            // The command may come from a newer version, which another node may support.
+            // A command that cannot be decoded may come from a newer version, so another node may support it.
             return Outcome::NotLeader(None);
         };
         if command.bypasses_apply() {

@@ -27,7 +27,8 @@ use trilith_redis::command::{
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{Runtime, Storage};
 
-/// The lease of another node's watch on a leader, in case that node fails. Leases are renewed several times per period.
+/// How long a leader keeps another node's watch without a renewal, so that the watches of a failed node expire. Renewals
+/// are sent several times per lease.
 const LEASE_MS: u64 = 30_000;
 
 /// The watches that this node's clients have registered with other nodes.
@@ -234,8 +235,8 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         Ok((self.env.id, fingerprints))
     }
 
-    /// Whether no write to a command's watched keys has been applied since they were registered. This covers all earlier
-    /// writes only if the whole log is applied, and nothing is appended before the command.
+    /// Whether no write to a command's watched keys has been applied since they were registered. The result covers all
+    /// earlier writes only if the whole log is applied and nothing is appended before the command.
     pub fn are_keys_unmodified(&self, command: &Command) -> bool {
         let Command::Exec(transaction) = command else {
             return true;
@@ -246,8 +247,9 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
         })
     }
 
-    /// Notifies leaders of this node's ended watches. With `renew`, also renews the active ones and removes expired leases.
-    pub fn maintain(&self, renew: bool) {
+    /// Notifies leaders of this node's ended watches. With `renew`, also renews the leases of its active watches, and
+    /// removes the watches registered here whose leases have expired.
+    pub fn update_leases(&self, renew: bool) {
         let mut updates: SortedMap<NodeId, (Vec<u64>, Vec<u64>)> = SortedMap::new();
         {
             let mut remote = self.remote.lock();

@@ -36,7 +36,8 @@ struct RegisteredWatch {
 pub(super) struct WatchScope {
     pub(super) database: u8,
     pub(super) range: RangeId,
-    /// The term in which this node led the range. After a gap in its leadership it may have missed writes.
+    /// The term in which this node led the range. In any later term, the node may have missed writes while it was not the
+    /// leader.
     pub(super) term: Term,
     /// The end of the lease, on the monotonic clock.
     pub(super) lease_end_ms: u64,
@@ -134,7 +135,8 @@ impl KeyspaceListener for Registry {
     }
 
     fn on_change(&self, _range: u32, event: Event<'_>) {
-        // Removing an expired key is not a modification. If it was live at `WATCH`, its fingerprint reveals the expiry.
+        // Removing an expired key is not a modification. If the key was live at `WATCH`, its fingerprint reveals the
+        // expiry.
         if event.name == "expired" {
             return;
         }
@@ -143,6 +145,6 @@ impl KeyspaceListener for Registry {
         }
     }
 
-    /// As in Redis, a flush modifies only keys that existed, which their fingerprints reveal.
+    /// Does nothing. As in Redis, a flush modifies only keys that existed, and their fingerprints reveal that change.
     fn on_range_reset(&self, _range: u32) {}
 }

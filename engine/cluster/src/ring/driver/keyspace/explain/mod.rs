@@ -29,7 +29,7 @@ struct KeyPath {
     outcome: Option<Outcome>,
     /// The stages of the local store's lookup, and the elapsed nanoseconds at the end of each.
     lookup: Option<(Explanation, Vec<u64>)>,
-    /// Set if a collection was found.
+    /// The storage layout of the value, if the key holds a collection.
     layout: Option<Layout>,
 }
 
@@ -39,7 +39,8 @@ struct ReplicaStatus {
 }
 
 impl<S: Storage, R: Runtime> Keyspace<S, R> {
-    /// Explains the path of each of a command's keys. If this node has a replica, a read is actually performed on it.
+    /// Explains the path of each of a command's keys. If this node has a replica of the key's range, the key is actually
+    /// read from that replica.
     pub(super) async fn explain(&self, command: &Command, as_fields: bool) -> Result<Reply> {
         let mut replies = Vec::new();
         for key in command.keys() {
