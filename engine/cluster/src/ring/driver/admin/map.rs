@@ -43,8 +43,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         }
     }
 
-    /// Persists a cluster map from another node, through the transport. Returns true if that is still in progress, in which
-    /// case the map is adopted when it completes.
+    /// Persists a cluster map from another node, through the transport. Returns true if the write is still in progress;
+    /// the map is then adopted when the write completes.
     pub fn defer_until_persisted(self: &Arc<Self>, map: &ClusterMap) -> bool {
         if map.version <= self.cluster.map_version() {
             return false;
@@ -153,9 +153,9 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         Ok(())
     }
 
-    /// Waits briefly for the cluster map that resulted from a proposal, so that the caller sees the change on this node. A
-    /// change of users or libraries also waits for every reachable node, so that none serves the old ones afterwards.
-    /// Returns whether this node has the map.
+    /// Waits briefly for the cluster map that resulted from a proposal, so that the caller sees the change on this
+    /// node. A change of users or libraries also waits for every reachable node, so that no node serves the old users
+    /// or libraries afterwards. Returns whether this node has the map.
     async fn await_map(&self, proposal: &Proposal, version: u64) -> bool {
         let deadline_ms = self.env.now_ms() + PROPAGATION_TIMEOUT_MS;
         let is_known = || {
@@ -247,7 +247,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         (current != Some(&info)).then_some(info)
     }
 
-    /// Returns this node's address. Until its host name is known, the one in the cluster map is kept.
+    /// Returns this node's address. Until the node's host name is discovered, the host name in the cluster map is kept.
     pub(super) fn address(&self, current: Option<&MemberInfo>) -> String {
         let configured = &self.env.options.address;
         if !configured.starts_with(':') {

@@ -56,11 +56,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         true
     }
 
-    /// Returns the lagging ranges. The test is a strong read, which succeeds once the replica has applied a confirmed
-    /// leader's commit index.
+    /// Returns the lagging ranges. Each range is checked with a strong read, which succeeds once the replica has
+    /// applied a confirmed leader's commit index.
     pub async fn lagging_ranges(&self, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
-        // A range on the single-replica fast path cannot lag: it has no other voter, and every acknowledged write is
-        // applied.
+        // An owned range cannot lag: it has no other voter, and every acknowledged write is applied.
         ranges
             .retain(|&range| !self.logs.solo.owns(range) && self.is_required_for_readiness(range));
         let group = RequestGroup::default();

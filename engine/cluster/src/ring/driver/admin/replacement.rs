@@ -21,8 +21,8 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
         found.map(|(&node, _)| node)
     }
 
-    /// Whether this node will replace its predecessor automatically. That needs a configured address: a discovered one may
-    /// have been reassigned by chance while the member is alive elsewhere.
+    /// Whether this node will replace its predecessor automatically. Automatic replacement needs a configured address:
+    /// a discovered address may have been reassigned by chance while the predecessor is alive elsewhere.
     pub fn will_replace_predecessor(&self, map: &ClusterMap) -> bool {
         let options = &self.env.options;
         options.health.replaces_predecessor

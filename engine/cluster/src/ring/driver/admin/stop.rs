@@ -16,7 +16,7 @@ const POLL_INTERVAL_MS: u64 = 20;
 const LINGER_MS: u64 = 100;
 
 impl<S: Storage, R: Runtime> Admin<S, R> {
-    /// Returns the locally led ranges that another voter, reachable and fit to lead, can take over.
+    /// Returns the locally led ranges that another voter, reachable and eligible to lead, can take over.
     fn transferable_ranges(&self) -> Vec<RangeId> {
         let view = self.cluster.view();
         let is_eligible = |voter: &Member| {
@@ -66,7 +66,7 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
     }
 
     /// Waits for the writes that are pending now, but not for later ones: clients that are not redirected never stop
-    /// sending them.
+    /// writing.
     async fn await_pending_writes(&self, deadline_ms: u64) {
         let pending = Vec::from_iter(
             self.shards

@@ -28,13 +28,14 @@ pub type ForEachShard<'a> = &'a dyn Fn(&mut dyn FnMut(&mut ReplicaMux));
 /// The state between refreshes of the view.
 #[derive(Default)]
 pub(super) struct Leaders {
-    /// Locked during a refresh.
+    /// The state that the last refresh published. Locked during a refresh.
     published: Mutex<PublishedState>,
     /// The time of the last refresh, by the monotonic clock.
     refreshed_ms: AtomicU64,
     /// Whether leadership or the timeout extension has changed since the last refresh.
     is_stale: AtomicBool,
-    /// Non-members that have sent a health report since this node last broadcast its own. They receive the next one.
+    /// Non-members that have sent a health report since this node last broadcast its own. They receive this node's next
+    /// report.
     non_members: Mutex<SortedSet<NodeId>>,
 }
 
@@ -64,7 +65,7 @@ struct PublishedState {
 
 impl PublishedState {
     /// Drops leadership claims from past terms, so that a former leader never redirects a client to an even earlier
-    /// one.
+    /// leader.
     fn drop_stale_claims(&mut self, local_terms: &[(RangeId, Term)], claims: &mut LeaderClaims) {
         let claimed = claims.iter().map(|(&range, &(term, _))| (range, term));
         for (range, term) in claimed.chain(local_terms.iter().copied()) {
@@ -294,7 +295,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         for &to in recipients.iter().filter(|&&node| node != self.env.id) {
             let mut messages = Vec::new();
             if map.semantics.max(self.env.transport.semantics_of(to)) >= SEMANTICS_0_3 {
-                // Send this first, so that the recipient has a new leader's clock before it learns of the leader.
+                // Send the report first, so that the recipient has a new leader's clock before it learns of the leader.
                 messages.push(PeerMessage::Health(Box::new(report.clone())));
             }
             messages.push(PeerMessage::LedRanges(led.to_vec()));

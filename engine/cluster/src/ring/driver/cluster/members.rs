@@ -24,7 +24,7 @@ pub(super) struct MemberState {
     quota: Option<u64>,
     pub last_report: Option<ReceivedReport>,
     pub probation: Probation,
-    /// The time since which no member has been able to reach this one.
+    /// The time since which no member has been able to reach this member.
     pub unreachable_since_ms: Option<u64>,
 }
 

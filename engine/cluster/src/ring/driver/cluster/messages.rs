@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         }
     }
 
-    /// Registers a request to another node and returns its ID. On timeout, its outcome is `NotLeader`.
+    /// Registers a request to another node and returns its ID. On timeout, the request's outcome is `NotLeader`.
     pub fn add_request(&self, group: &RequestGroup, timeout_ms: u64) -> RequestId {
         let deadline_ms = self.env.now_ms() + timeout_ms;
         (self.requests.lock()).add(group, deadline_ms, Outcome::NotLeader(None))

@@ -30,7 +30,7 @@ use view::View;
 /// Tracks the cluster's state, and sends messages to the other nodes.
 pub struct Cluster<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
-    /// The newest cluster map. The view gets it slightly later, after the shards.
+    /// The newest cluster map. A new map reaches the shards first, and the view slightly later.
     map: Mutex<Option<Arc<ClusterMap>>>,
     view: ArcSwap<View>,
     condition: Mutex<Condition>,
@@ -93,8 +93,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         self.semantics() >= 4
     }
 
-    /// Whether a cluster map has a different mode. It then belongs to another cluster, whose replicas this store would
-    /// misread.
+    /// Whether a cluster map has a different mode than this node. Such a map belongs to another cluster, whose replicas
+    /// this store would misread.
     pub fn has_different_mode(&self, map: &ClusterMap) -> bool {
         let has_different_mode = map.mode != self.env.mode;
         if has_different_mode {

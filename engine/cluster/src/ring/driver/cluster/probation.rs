@@ -4,19 +4,19 @@
 /// The probation period after a second failure. It doubles with each further failure.
 const INITIAL_PROBATION_MS: u64 = 5_000;
 const MAX_PROBATION_MS: u64 = 600_000;
-/// The failure count is reset once a member has been fit to lead for this long after its probation.
+/// The failure count is reset once a member has been eligible to lead for this long after its probation.
 const FAILURE_COUNT_RESET_MS: u64 = 600_000;
 
 /// The recent failures of another member.
 #[derive(Debug, Default)]
 pub(super) struct Probation {
     pub failure_count: u32,
-    /// The time since which the member has been reachable and fit to lead.
+    /// The time since which the member has been reachable and eligible to lead.
     leader_eligible_since_ms: Option<u64>,
 }
 
 impl Probation {
-    /// Records that the member is reachable and fit to lead. Returns whether a probation period starts.
+    /// Records that the member is reachable and eligible to lead. Returns whether a probation period starts.
     pub fn record_leader_eligible(&mut self, now_ms: u64) -> bool {
         let has_returned = self.leader_eligible_since_ms.is_none();
         let since_ms = *self.leader_eligible_since_ms.get_or_insert(now_ms);
@@ -26,7 +26,7 @@ impl Probation {
         has_returned && self.duration_ms() > 0
     }
 
-    /// Records that the member is unreachable or unfit. A graceful shutdown is not a failure.
+    /// Records that the member is unreachable or ineligible to lead. A graceful shutdown is not a failure.
     pub fn record_unavailable(&mut self, is_failure: bool) {
         if self.leader_eligible_since_ms.take().is_some() && is_failure {
             self.failure_count += 1;

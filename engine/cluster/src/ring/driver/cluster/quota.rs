@@ -1,9 +1,9 @@
-//! The per-command memory quota recorded in new entries. Every replica applies them, so it is the smallest quota of any
-//! member.
+//! The per-command memory quota recorded in new entries. Every replica applies every entry, so the recorded quota is
+//! the minimum of the members' quotas.
 //!
-//! Members announce their quotas in heartbeats. A member that has not announced one yet, or has restarted with less memory,
-//! may have to apply an entry with a larger quota. It then exceeds its budget for that entry, which is too minor to justify
-//! a cluster map change at every start.
+//! Members announce their quotas in heartbeats. A member that has not announced one yet, or has restarted with less
+//! memory, may have to apply an entry with a larger quota. That member then exceeds its memory budget for the entry,
+//! which is too minor to justify a cluster map change at every start.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -18,8 +18,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         Quota::Memory(self.env.store.max_command_bytes().min(others))
     }
 
-    /// Returns the quota, limits and semantics version to record in new entries, or `None` while a member supports neither
-    /// collections nor databases.
+    /// Returns the quota, limits and semantics version to record in new entries, or `None` while some member supports
+    /// neither collections nor databases.
     pub fn apply_params(&self) -> Option<ApplyParams> {
         let semantics = self.semantics();
         let quota = match semantics {
@@ -39,7 +39,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         let semantics = self.semantics();
         let quota = match semantics {
             METERED_SINCE.. => self.cluster_quota(),
-            // An older member stops on an entry that does not fit in its memtable.
+            // A member of an older version stops on an entry that does not fit in its memtable.
             _ => Quota::Memory(self.env.store.max_entry_bytes() as u64),
         };
         ApplyParams {

@@ -28,7 +28,7 @@ impl MemberState {
 }
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
-    /// Returns this node's most recently assessed health state.
+    /// Returns this node's most recently assessed condition.
     pub fn condition(&self) -> Condition {
         *self.condition.lock()
     }
@@ -79,7 +79,8 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
         current.collect()
     }
 
-    /// Returns how long no member has been able to reach `node`, while this node had reports from a majority.
+    /// Returns how long `node` has been unreachable from every member. The time counts only while this node
+    /// continuously has reports from a majority.
     pub fn unreachable_for_ms(&self, node: NodeId) -> Option<u64> {
         let since_ms = self.members.lock().get(&node)?.unreachable_since_ms?;
         Some(self.env.now_ms().saturating_sub(since_ms))

@@ -1,14 +1,14 @@
 //! Extends timeouts while large values are in transit (rule 7).
 //!
-//! Heartbeats are delayed while such a value is copied, sent and stored. An election would discard the write, and its retry
-//! would cause another election. The sender therefore first requests a timeout extension from every member, in
-//! proportion to the size.
+//! Heartbeats are delayed while such a value is copied, sent and stored. An election would discard the write, and
+//! retrying the write would cause another election. The sender therefore first requests a timeout extension from every
+//! member, in proportion to the size.
 
 use parking_lot::Mutex;
 
 use trilith_store::sorted::SortedMap;
 
-/// Smaller transfers complete well within an election timeout.
+/// The size from which a transfer extends timeouts. Smaller transfers complete well within an election timeout.
 pub const LARGE_TRANSFER_BYTES: usize = 4 << 20;
 const MAX_EXTENSION_MS: u64 = 30_000;
 /// A leader's silence is attributed to a transfer if it starts at most this long before the request to extend timeouts.

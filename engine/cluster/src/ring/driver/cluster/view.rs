@@ -16,13 +16,13 @@ pub struct View {
     /// The node that clients should contact for each range: its leader if known, otherwise its first reachable replica in
     /// the cluster map. Empty without a map.
     pub routes: Vec<NodeId>,
-    /// For each range, whether its route is a known leader. Clients are redirected only to known leaders, as two nodes that
-    /// guess could redirect to each other.
+    /// For each range, whether its route is a known leader. Clients are redirected only to known leaders, because two
+    /// nodes that guess the leader could redirect a client back and forth.
     pub has_leader: Vec<bool>,
     /// Members that are disconnected, or silent for two election timeouts plus any extension. Includes this node if it has
     /// failed.
     pub unreachable: SortedSet<NodeId>,
-    /// The health states that this node and the reachable members have reported. Members of older versions report none.
+    /// The conditions that this node and the reachable members have reported. Members of older versions report none.
     pub conditions: SortedMap<NodeId, Condition>,
     /// Members that have failed repeatedly and may not regain leadership yet.
     pub on_probation: Vec<NodeId>,

@@ -36,7 +36,7 @@ pub struct Counters {
     pub misses: Counter,
 }
 
-/// Statistics of a node's store. Counters start when it is opened.
+/// Statistics of a node's store. Counters start at zero when the store is opened.
 #[derive(Clone, Debug, Default)]
 pub struct StoreStats {
     /// The number of keys, including expired keys that have not been removed yet.
@@ -53,14 +53,14 @@ pub struct StoreStats {
     pub db: Stats,
 }
 
-/// Statistics of a node. Counters start when it starts.
+/// Statistics of a node. Counters start at zero when the node starts.
 #[derive(Clone, Debug, Default)]
 pub struct DriverStats {
     /// Statistics of the store, covering all replicas on this node.
     pub store: StoreStats,
     /// Elections that this node has won.
     pub elections: u64,
-    /// Appends to the log, each of one range and any number of records.
+    /// Log appends. Each append writes any number of records for one range.
     pub appends: u64,
     /// Requests that were retried because the range had no leader or too few reachable replicas.
     pub quorum_waits: u64,
@@ -76,7 +76,7 @@ pub struct DriverStats {
     pub retained_wal_bytes: u64,
     /// Replicas of locally led ranges that were replaced because their state differed from the majority's.
     pub replaced_replicas: u64,
-    /// Times that the replicas of a locally led range differed with no majority, so that none was replaced.
+    /// Times that the replicas of a locally led range differed and no majority agreed, so that no replica was replaced.
     pub inconclusive_scrubs: u64,
     /// Writes that this node had accepted and that were later discarded from their range's log.
     pub lost_writes: u64,

@@ -33,7 +33,7 @@ use trilith_redis::Mode;
 use trilith_redis::command::Task;
 use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
 
-/// The environment shared by all of a driver's components. It never calls them.
+/// The environment shared by all of a driver's components. It never calls back into a component.
 pub struct Env<S: Storage, R: Runtime> {
     pub id: NodeId,
     pub mode: Mode,
@@ -92,7 +92,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
     }
 
     pub fn now_ms(&self) -> u64 {
-        // Never zero, which a replica interprets as "not started".
+        // Add 1, because a replica interprets zero as "not started".
         self.runtime.monotonic().as_millis() as u64 + 1
     }
 
@@ -137,7 +137,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.spawn_boxed(Box::pin(work));
     }
 
-    /// Not generic over the future's type, so that the runtime's `spawn` is compiled once.
+    /// The part of `spawn` that is not generic over the future's type, so that the runtime's `spawn` is compiled once.
     fn spawn_boxed(&self, mut work: Pin<Box<dyn Task>>) {
         if poll_once(&mut work).is_none() {
             self.runtime.spawn(Work::Ring, work);
@@ -154,7 +154,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         if self.is_closed() || failure.is_some() {
             return false;
         }
-        // Logged first, because a thread that sees the failure may report its consequences.
+        // Log the error first, because a thread that sees the failure may report its consequences.
         log(&error);
         *failure = Some(error);
         true
@@ -183,7 +183,7 @@ impl<S: Storage, R: Runtime> Env<S, R> {
         self.is_read_only.load(SeqCst)
     }
 
-    /// Returns whether the state has changed.
+    /// Records whether the store is rejecting writes. Returns whether that has changed.
     pub fn set_read_only(&self, is_read_only: bool) -> bool {
         self.is_read_only.swap(is_read_only, SeqCst) != is_read_only
     }

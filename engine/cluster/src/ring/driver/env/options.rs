@@ -20,7 +20,8 @@ use trilith_redis::command::{SEMANTICS, Task};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{MaybeSend, MaybeSync, db};
 
-/// Delivers packets to other nodes. It may lose, delay or duplicate them, but must not block or call the driver.
+/// Delivers packets to other nodes. A transport may lose, delay or duplicate packets, but must not block or call the
+/// driver.
 pub trait Transport: MaybeSend + MaybeSync + 'static {
     /// Sends a packet to its destination node.
     fn send(&self, packet: Packet);
@@ -116,7 +117,7 @@ pub struct DriverOptions {
     pub health: HealthOptions,
     /// The number of shards that the node's ranges are divided among, normally one per processor.
     pub shards: usize,
-    /// The interval between scrubs (comparisons of the replicas' digests) of successive locally led ranges.
+    /// The interval between scrubs. Each scrub compares the replicas' digests for the next locally led range.
     pub scrub_interval: Duration,
     /// Bytes of WAL retained on disk, so that a returning replica can catch up without a snapshot.
     pub wal_retention: u64,
@@ -142,7 +143,7 @@ impl DriverOptions {
             mode: Mode::Cluster,
             health: HealthOptions::default(),
             shards: 1,
-            // All 256 ranges in about ten minutes.
+            // Scrubs all 256 ranges in about ten minutes.
             scrub_interval: Duration::from_millis(2_500),
             wal_retention: 1 << 30,
             data_limit: DataLimit::default(),

@@ -18,7 +18,7 @@ pub struct Outages {
 }
 
 impl Outages {
-    /// The start counts as a tick, because the process may be suspended before its first one.
+    /// Creates the tracker. `now_ms` counts as a tick, because the process may be suspended before its first real tick.
     pub fn new(now_ms: u64) -> Self {
         Self {
             last_tick_ms: now_ms.into(),

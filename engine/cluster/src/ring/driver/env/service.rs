@@ -14,7 +14,7 @@ pub enum ImportResult {
     Script(Arc<dyn Script>),
     /// The script's code was omitted, and this node does not have it.
     NeedsCode,
-    /// The script cannot run. This is the reply to it, or to an enclosing transaction.
+    /// The script cannot run. Holds the reply to the script, or to an enclosing transaction.
     Rejected(Reply),
 }
 
@@ -28,7 +28,8 @@ pub trait Service: MaybeSend + MaybeSync + 'static {
         Box::pin(async { Reply::Null })
     }
 
-    /// Runs a long task that clients wait for on a thread of normal priority. A host without such threads returns the task.
+    /// Runs a long task on a thread of normal priority, because clients wait for the task. A host without such threads
+    /// returns the task to the caller.
     fn spawn(&self, task: Pin<Box<dyn Task>>) -> Option<Pin<Box<dyn Task>>> {
         Some(task)
     }

@@ -14,7 +14,8 @@ use trilith_store::{Error, ErrorKind, MaybeSync, Runtime, Storage};
 
 /// The most that one check adds to an operation's age, so that a process suspension does not count as disk latency.
 const MAX_AGE_INCREMENT_MS: u64 = 250;
-/// How long a request waits for a stalled disk before it tries another node. Reads may work although syncs hang.
+/// How long a request waits for a stalled disk before it tries another node. The wait lets reads complete on a disk
+/// where only syncs hang.
 const STALL_GRACE_MS: u64 = 250;
 
 /// A condition that a waiting task evaluates.
@@ -36,7 +37,7 @@ struct TimedOperation {
 }
 
 impl StallDetector {
-    /// Returns whether the disk has stalled or recovered since the last call.
+    /// Updates the age of the oldest operation. Returns whether the disk has stalled or recovered since the last call.
     fn update(&self, operation: Option<Operation>, now_ms: u64, timeout_ms: u64) -> bool {
         let mut oldest = self.oldest.lock();
         let before = (oldest.take()).filter(|timed| Some(&timed.operation) == operation.as_ref());

@@ -18,8 +18,8 @@ const MAX_VICTIM_KEY_BYTES: usize = 128 << 10;
 const MAX_HEADROOM_BYTES: u64 = 256 << 10;
 /// The task stops after this many consecutive sampling passes without a victim. With few keys, a pass often samples none.
 const MAX_EMPTY_PASSES: u32 = 64;
-/// Scans from the start of the expiry index must skip the tombstones of earlier evictions, so the interval between them is
-/// this multiple of their duration.
+/// Scans from the start of the expiry index must skip the tombstones of earlier evictions, so the interval between such
+/// scans is this multiple of their duration.
 const RESCAN_INTERVAL_FACTOR: u64 = 10;
 
 /// The cursor of the search for eviction victims.
@@ -45,8 +45,8 @@ impl Evictor {
 impl<S: Storage, R: Runtime> Eviction<S, R> {
     /// Returns the bytes that this node must evict, if any, and the ranges that it leads.
     ///
-    /// Those ranges are shrunk only to their proportional share of the limit. Otherwise the first leader to detect the
-    /// excess would evict for all the others, until its own ranges were empty.
+    /// Those ranges are shrunk only to their proportional share of the limit. Without that bound, the first leader to
+    /// detect the excess would evict on behalf of all other leaders, until its own ranges were empty.
     pub(super) fn eviction_target(&self) -> Option<(u64, Vec<u16>)> {
         let (limit, total) = (self.limit().bytes, self.data_bytes());
         if limit == 0 || total <= limit || !self.can_evict() {
@@ -114,8 +114,8 @@ impl<S: Storage, R: Runtime> Eviction<S, R> {
         Ok(namespaces)
     }
 
-    /// Returns how many of the victims are needed to free `bytes`. They were selected by the mean key size, and may be much
-    /// larger.
+    /// Returns how many of the victims are needed to free `bytes`. The number of victims was estimated from the mean
+    /// key size, but their actual sizes may be much larger.
     async fn count_victims_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
         let (ranges, mut name_bytes) = (self.env.store.ranges(), 0);
         let pin = ranges.pin();

@@ -1,7 +1,7 @@
 //! Keeps the data of a node within its [`DataLimit`].
 //!
 //! Three background tasks measure the ranges, evict from locally led ranges, and compact when dead records use too much
-//! disk space. Writes never wait for an eviction of their own, and are only throttled while a task is behind. The limit is
+//! disk space. A write never evicts keys synchronously, and is throttled only while a task is behind. The limit is
 //! never checked at apply time, where replicas with different settings would diverge.
 
 mod evictor;
@@ -43,8 +43,8 @@ pub struct Eviction<S: Storage, R: Runtime> {
     is_measuring_data_size: AtomicBool,
     is_evicting: AtomicBool,
     is_compacting: AtomicBool,
-    /// Whether eviction has run out of candidates since the data was last within the limit. It stays set so that a trickle
-    /// of keys with a TTL cannot admit unlimited other keys.
+    /// Whether eviction has run out of candidates since the data was last within the limit. The flag stays set, so that
+    /// a trickle of new keys with a TTL cannot cause unlimited writes of other keys to be accepted.
     is_out_of_victims: AtomicBool,
     /// The minimum size of the SSTables since the last full compaction.
     post_compaction_bytes: AtomicU64,

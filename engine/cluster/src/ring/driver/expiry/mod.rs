@@ -19,8 +19,8 @@ use trilith_store::{Result, Runtime, Storage};
 /// Limits how long a full compaction waits for garbage collection, which may never finish while clients keep deleting.
 const MAX_SWEEP_WAIT_MS: u64 = 30_000;
 
-/// Limits the in-flight removals of expired hash fields that reads trigger. Reads do not wait for them, so they would
-/// otherwise pile up while the log is stalled.
+/// Limits the in-flight removals of expired hash fields that reads trigger. Reads do not wait for the removals, which
+/// without a limit would pile up while the log is stalled.
 pub const MAX_LAZY_REMOVALS: usize = 256;
 
 /// The background removal of expired data.
@@ -78,8 +78,9 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         let from_ms = commands.begin_sweep();
         let this = Arc::clone(self);
         self.env.spawn(async move {
-            // Wait until the current batch is applied: it records its expiry deadlines before its keys are visible, so this
-            // pass could miss them, and no later pass would look for them. An error here stops the node.
+            // Wait until the current batch is applied: the batch records its expiry deadlines before its keys are
+            // visible, so this pass could miss those keys, and no later pass would look for them. An error here stops
+            // the node.
             drop(this.env.store.ranges().begin_apply().await);
             for range in this.shards.led_ranges() {
                 if let Some(next_ms) = this.sweep_range(range, from_ms).await {
@@ -122,8 +123,9 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         }
     }
 
-    /// Submits the removal of a hash's expired fields after a command has read one of them. Clients often set such a field
-    /// again immediately, and its expiry would then never be reported. The read does not wait for the result.
+    /// Submits the removal of a hash's expired fields after a command has read one of them. Clients often set such a
+    /// field again immediately, and without this removal its expiry would never be reported. The read does not wait for
+    /// the result.
     pub fn expire_fields_lazily(
         self: &Arc<Self>,
         command: &Command,

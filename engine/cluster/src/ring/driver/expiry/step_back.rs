@@ -40,7 +40,8 @@ impl<S: Storage, R: Runtime> Expiry<S, R> {
         });
     }
 
-    /// Removes all expired keys, and then lets the leader step its clock back. If interrupted, a later tick starts over.
+    /// Removes all expired keys, and then lets the leader step its clock back. If the task is interrupted, a later tick
+    /// restarts it.
     async fn step_back(&self, range: RangeId) -> Result<()> {
         let Some(first) = self.clock_pause(range) else {
             return Ok(());

@@ -1,5 +1,5 @@
-//! Tracks whether the local replicas have caught up since the node's start or last outage. A rolling restart must not stop
-//! the next node until they have. Ordinary lag does not count, or readiness would flap under load.
+//! Tracks whether the local replicas have caught up since the node's start or last outage. A rolling restart must not
+//! stop the next node until they have caught up. Ordinary lag does not count, or readiness would flap under load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -97,8 +97,9 @@ impl<S: Storage, R: Runtime> CatchUpTask<S, R> {
         false
     }
 
-    /// Tracks the ranges that are unavailable cluster-wide while others are served. Waiting for them would keep every
-    /// restarted node unready, and turn an outage of some keys, or only of cluster map changes, into a total outage.
+    /// Tracks the ranges that are unavailable cluster-wide while others are served. Waiting for the unavailable ranges
+    /// would keep every restarted node unready, and turn an outage of some keys, or only of cluster map changes, into a
+    /// total outage.
     fn track_unavailable(&mut self, ranges: &[RangeId]) {
         // An isolated or cut-off node has a condition other than `CatchingUp`.
         let is_serving = self.cluster.condition() == Condition::CatchingUp

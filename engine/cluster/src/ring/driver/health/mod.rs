@@ -1,5 +1,5 @@
-//! Determines the [`Condition`] of this node (rule 16). It is the single source for readiness probes, the status, Sentinel,
-//! the metrics and the other members.
+//! Determines the [`Condition`] of this node (rule 16). The condition is the single source for readiness probes, the
+//! status, Sentinel, the metrics and the other members.
 
 mod catch_up;
 mod diagnosis;
@@ -46,7 +46,8 @@ pub struct Health<S: Storage, R: Runtime> {
     pub host: Mutex<HostHealth>,
     catch_up: Arc<CatchUp>,
     predecessors: Mutex<PredecessorSearch>,
-    /// Locked during a check, so that conditions are published in the order of their assessments.
+    /// The time since which this node has been cut off from a leader. Locked during a check, so that conditions are
+    /// published in the order of their assessments.
     partitioned_since_ms: Mutex<Option<u64>>,
 }
 
@@ -120,7 +121,7 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         }
     }
 
-    /// Returns the reason that the node is unfit to lead, if any.
+    /// Returns the reason that the node is ineligible to lead, if any.
     fn leader_ineligibility_reason(&self) -> Option<(Condition, Cause)> {
         let storage_fault =
             |condition, error: Option<Error>| Some((condition, Cause::Storage(error?)));

@@ -31,8 +31,8 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         })
     }
 
-    /// Returns a leader with which this node has no two-way connectivity, although another member does. During an election
-    /// no member reaches a leader, so no node serves clients better than another.
+    /// Returns a leader with which this node has no two-way connectivity, although another member does. An election
+    /// does not count: no member reaches a leader then, so no other node would serve clients better.
     pub(super) fn unreachable_leader(&self, view: &View) -> Option<NodeId> {
         let (me, reports) = (self.env.id, self.cluster.reports());
         let has_leaderless_range = view.has_leader.contains(&false);

@@ -1,5 +1,5 @@
 //! A new node at the address of a dead member is not ready while that member is still a voter in any range (rule 19).
-//! An orchestrator would otherwise count it as a replacement, and stop the next node.
+//! If the new node were ready, an orchestrator would consider the replacement complete, and stop the next node.
 
 use std::iter::successors;
 
@@ -35,7 +35,8 @@ impl<S: Storage, R: Runtime> Health<S, R> {
         let PredecessorSearch::Pending(predecessors) = &mut *succession else {
             return None;
         };
-        // A node that has seen the other member running is not a replacement; it has merely inherited the address.
+        // If this node has seen the other member running, it is not that member's replacement and has merely inherited
+        // the address.
         let is_unseen = |node: &NodeId| !self.witness.has_seen(*node);
         if let Some(node) = self.admin.predecessor(map).filter(is_unseen) {
             if !predecessors.contains(&node) {

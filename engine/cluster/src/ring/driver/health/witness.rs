@@ -17,10 +17,11 @@ use trilith_store::{Error, ErrorKind, Runtime, Storage};
 
 /// The time that this node needs, after a start or an outage, to receive reports from all live members.
 const WARM_UP_MS: u64 = 2_000;
-/// If the old process is still reachable this long after a new one has claimed its node ID, the new one is not a restart.
+/// If the old process is still reachable this long after a new process has claimed its node ID, the new process is a
+/// duplicate, not a restart.
 const MAX_OVERLAP_MS: u64 = 3_000;
-/// A process on a copied data directory is detected within this time, so a process that has run longer and that a member
-/// still reaches is the original.
+/// The time within which a process on a copied data directory is detected. A process that has run longer, and that a
+/// member still reaches, is therefore the original.
 const COPY_DETECTION_MS: u64 = 10_000;
 
 /// Tracks the last seen process of every other member, and whether the members admit this process.
@@ -30,11 +31,11 @@ pub struct Witness<S: Storage, R: Runtime> {
     shards: Arc<Shards<S, R>>,
     started_ms: u64,
     last_seen_runs: Mutex<SortedMap<NodeId, LastSeenRun>>,
-    /// When each duplicate process first connected, by its random start token. A duplicate claims the node ID of a process
-    /// that is still reachable.
+    /// The time at which each duplicate process first connected, keyed by its random start token. A duplicate claims
+    /// the node ID of a process that is still reachable.
     duplicates_first_seen_ms: Mutex<SortedMap<u64, u64>>,
     is_rolled_back: AtomicBool,
-    /// Whether the replicas are durably marked as possibly having lost entries, after a rollback.
+    /// Whether the replicas are durably marked as lossy, after a rollback.
     has_marked_replicas_lossy: Arc<AtomicBool>,
     fatal_verdict: OnceLock<AdmissionVerdict>,
 }
@@ -99,7 +100,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         let (run, mut sightings) = (claim.lineage.current(), self.last_seen_runs.lock());
         let position = WalPosition::default();
         let first_seen = LastSeenRun { run, position };
-        // Otherwise a delayed report would register an earlier process as the current one.
+        // Record the first process seen now, so that a delayed report cannot register an earlier process as the current
+        // one.
         if run.number != 0 {
             sightings.entry(node).or_insert(first_seen);
         }
@@ -154,7 +156,7 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         } else if address != map_address && !is_warmed_up {
             AdmissionVerdict::Undecided
         } else if claim.lineage.descends_from(seen) || is_reached(run) && address != map_address {
-            // Another member may have admitted the process after a rollback was repaired, which this node missed.
+            // This node may have missed the repair of a rollback, after which another member admitted the process.
             AdmissionVerdict::Admitted
         } else if address != map_address {
             AdmissionVerdict::Copy(map_address.to_owned())
@@ -165,8 +167,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
         }
     }
 
-    /// Acts on the verdict of a member that this node has admitted. Returns whether it has just marked the local replicas
-    /// as possibly having lost entries.
+    /// Acts on the verdict of a member that this node has admitted. Returns whether this call has marked the local
+    /// replicas as lossy.
     pub fn on_verdict(&self, witness: NodeId, verdict: AdmissionVerdict) -> bool {
         match verdict {
             AdmissionVerdict::Admitted | AdmissionVerdict::Undecided => false,
@@ -187,8 +189,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
     }
 
     /// Whether a local replica would elect itself although its range may have gained other voters in the rolled-back
-    /// history. Marking it as lossy does not prevent that, and it would write a divergent log in terms that the
-    /// other voters have already used.
+    /// history. Marking the replica as lossy does not prevent the election, and the replica would write a divergent log
+    /// in terms that the other voters have already used.
     fn is_sole_voter(&self) -> bool {
         let is_only_voter = |replica: &Replica| {
             let configuration = replica.configuration();
@@ -217,8 +219,8 @@ impl<S: Storage, R: Runtime> Witness<S, R> {
              acknowledged; its replicas do not count towards quorums until they have caught up"
         );
         (self.shards).step_each(|shard, now| shard.step(now, MuxInput::RolledBack));
-        // A peer discards its record of the rollback when it admits this process, so the flags that mark the replicas as
-        // possibly missing entries must be durable by then.
+        // A peer discards its record of the rollback when it admits this process, so the replicas' lossy flags must be
+        // durable by then.
         let (store, has_marked_replicas_lossy) = (
             self.env.store.clone(),
             Arc::clone(&self.has_marked_replicas_lossy),

@@ -8,8 +8,7 @@ use crate::ring::driver::{Env, Shards};
 use crate::ring::ids::RangeId;
 use trilith_store::{Runtime, Storage};
 
-/// Access to the clocks of the local ranges, whether a range is on the single-replica fast path or managed by its Raft
-/// replica.
+/// Access to the clocks of the local ranges, whether a range is owned by the driver or managed by its Raft replica.
 pub struct Clocks<S: Storage, R: Runtime> {
     pub(super) env: Arc<Env<S, R>>,
     pub(super) shards: Arc<Shards<S, R>>,
@@ -25,7 +24,7 @@ impl<S: Storage, R: Runtime> Clocks<S, R> {
             return shard.mux.read_clock(range, now).unwrap_or(now.wall_ms);
         }
         let mut owned = self.owned.lock(|| now);
-        // The range may be leaving the fast path, but not be back under its Raft replica yet.
+        // The driver may have released the range, and its Raft replica may not have reclaimed it yet.
         let last_ms = owned.atomics[range as usize].time_ms.load(Relaxed);
         (owned.advance_clock(range, now.wall_ms)).unwrap_or(last_ms.max(now.wall_ms))
     }

@@ -12,7 +12,7 @@ pub struct ReadPoint {
     pub time_ms: u64,
     /// The leader's term, for a replicated log.
     pub term: Option<Term>,
-    /// The last entry of each range, for a single-replica log. `None` if the store cannot apply the entries.
+    /// The last entry of each range, for owned ranges. `None` if the store cannot apply the entries.
     pub(super) last_entries: Option<Vec<(RangeId, LogId)>>,
     /// Whether commands that add data were being rejected.
     pub(super) is_delete_only: bool,

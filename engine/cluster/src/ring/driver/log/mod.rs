@@ -166,8 +166,8 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         let ReplicatedLog { env, cluster, .. } = &self.replicated;
         let bytes = ops.iter().map(|op| op.payload.len()).sum();
         let _announcement = cluster.announce_write(bytes).await;
-        // On a single node, writes pass write admission and the free-space checks even while their ranges are not on the
-        // single-replica fast path.
+        // On a single node, writes pass write admission and the free-space checks even while the driver does not own
+        // their ranges.
         let is_solo = env.keeps_reserve()
             || cluster.is_single_node()
             || ops.iter().any(|op| self.solo.owns(op.range));
@@ -194,7 +194,7 @@ impl<S: Storage, R: Runtime> Logs<S, R> {
         self.log_cleanup_ops(ops).await
     }
 
-    /// Like `log_cleanup`, for any number of ranges. Returns whether all of them were applied.
+    /// Like `log_cleanup`, for any number of ranges. Returns whether all operations were applied.
     pub async fn log_cleanup_ops(&self, mut ops: Vec<Op<'_>>) -> bool {
         ops.iter_mut().for_each(|op| op.is_cleanup = true);
         self.propose(&mut ops, Consistency::default()).await;

@@ -39,7 +39,7 @@ pub struct Op<'a> {
     pub next_node: Option<NodeId>,
     /// The time since which the range has had too few reachable replicas.
     pub no_quorum_since_ms: Option<u64>,
-    /// Whether this operation is atomic with the next one, provided that both ranges are on the single-replica fast path.
+    /// Whether this operation is atomic with the next one, provided that both ranges are owned.
     pub is_atomic_with_next: bool,
     /// Whether this is a read that runs when the preceding write of its pipeline is applied, without a read index.
     pub is_piggybacked: bool,

@@ -1,6 +1,6 @@
-//! The ranges on the single-replica fast path. The driver *owns* them: it appends and applies their entries itself,
-//! bypassing Raft. A replica that is its range's only member grants that ownership (`Replica::grant`), and reclaims it
-//! when it has input to process.
+//! Owned ranges: single-replica ranges whose entries the driver appends and applies itself, bypassing Raft. A replica
+//! that is its range's only member grants the driver ownership (`Replica::grant`), and reclaims ownership when the
+//! replica has input to process.
 
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed};
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -13,7 +13,7 @@ use crate::ring::replica::Ownership;
 use crate::ring::store::WalAppendEnd;
 use trilith_redis::slot::RANGE_COUNT;
 
-/// The ranges on the single-replica fast path, indexed by range ID.
+/// The owned ranges, indexed by range ID.
 pub struct OwnedRanges {
     table: Mutex<Vec<Option<OwnedRange>>>,
     atomics: Vec<RangeAtomics>,
@@ -28,17 +28,17 @@ pub struct OwnedRange {
 /// The state of a range that can be read without a lock.
 #[derive(Default)]
 pub struct RangeAtomics {
-    /// Incremented when the range enters or leaves the fast path, so odd while it is on that path.
+    /// Incremented when the driver acquires or releases the range, so the value is odd while the range is owned.
     epoch: AtomicU64,
     /// The last value read from the range's clock.
     pub time_ms: AtomicU64,
-    /// Whether the range has left the fast path so that its replica can step its clock back.
+    /// Whether the driver has released the range so that the replica can step the range's clock back.
     pub is_stepping_back: AtomicBool,
     pub writes: AtomicU64,
     pub reads: AtomicU64,
 }
 
-/// The lock guard of the table of fast-path ranges. The lock orders appends.
+/// The lock guard of the table of owned ranges. The lock orders appends.
 pub struct OwnedRangesGuard<'a> {
     pub table: MutexGuard<'a, Vec<Option<OwnedRange>>>,
     pub atomics: &'a [RangeAtomics],
@@ -74,7 +74,8 @@ impl OwnedRanges {
 }
 
 impl RangeAtomics {
-    /// The epoch, which changes whenever the range enters or leaves the fast path; `None` while it is not on that path.
+    /// The epoch, which changes whenever the driver acquires or releases the range; `None` while the range is not
+    /// owned.
     #[inline]
     pub fn epoch(&self) -> Option<u64> {
         Some(self.epoch.load(Acquire)).filter(|epoch| !epoch.is_multiple_of(2))
@@ -108,21 +109,21 @@ impl OwnedRangesGuard<'_> {
         Some(owned)
     }
 
-    /// Whether a range is on the fast path and its clock must step back, which only its Raft replica can do.
+    /// Whether a range is owned and its clock must step back, which only its Raft replica can do.
     #[inline]
     pub fn is_clock_ahead(&mut self, range: RangeId) -> bool {
         let now = self.now;
         (self.get(range)).is_some_and(|owned| owned.ownership.is_ahead(now))
     }
 
-    /// Returns the range if it is on the fast path and its clock does not have to step back.
+    /// Returns the range if it is owned and its clock does not have to step back.
     #[inline]
     pub fn writable(&mut self, range: RangeId) -> Option<&mut OwnedRange> {
         let now = self.now;
         (self.get(range)).filter(|owned| !owned.ownership.is_ahead(now))
     }
 
-    /// Moves the clock of a fast-path range forward to `time_ms`, and returns its time.
+    /// Moves the clock of an owned range forward to `time_ms`, and returns the clock's time.
     #[inline]
     pub fn advance_clock(&mut self, range: RangeId, time_ms: u64) -> Option<u64> {
         let now = self.now;

@@ -1,8 +1,8 @@
 //! Tracks appends that are not durable yet. Appends that need an fsync are batched separately, so that entries, which
 //! usually do not need one, do not wait for the disk.
 //!
-//! A range's appends become durable in order: an append that follows one that is being synced waits for that sync, but is
-//! not synced itself. Otherwise, in a range that appends faster than the disk syncs, every entry would be synced.
+//! A range's appends become durable in order: an append that follows one that is being synced waits for that sync, but
+//! is not synced itself. If it were, every entry would be synced in a range that appends faster than the disk syncs.
 
 use super::job::SyncBatch;
 use crate::ring::ids::{LogId, RangeId};

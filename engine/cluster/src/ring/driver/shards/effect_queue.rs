@@ -1,8 +1,8 @@
 //! The per-range queue of effects, which run in order, with as much concurrency as that order allows.
 //!
 //! Entries are applied one batch at a time. Records are appended immediately, ahead of entries that are waiting to be
-//! applied. They wait only for barriers: effects that replace the range's log or state, and data that must reach the disk
-//! first.
+//! applied. Appends wait only for barriers: effects that replace the range's log or state, and data that must reach the
+//! disk first.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -72,8 +72,8 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
         }
     }
 
-    /// Whether records may be appended now. They must not overtake appends that are still queued after a barrier has
-    /// finished.
+    /// Whether records may be appended now. A new append must not overtake appends that are still queued after a
+    /// barrier has finished.
     pub fn may_append(&self) -> bool {
         self.barrier_count == 0 && !self.items.iter().any(QueueItem::is_append)
     }
@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
     pub fn take_piggybacked_reads(&mut self, upto: Index) -> Vec<PositionedRead<S, R>> {
         let is_due = |(after, _): &mut PositionedRead<S, R>| after.index <= upto;
         let mut due: Vec<_> = self.piggybacked_reads.extract_if(.., is_due).collect();
-        // Sort, because reads of entries that have since been overwritten may be among them.
+        // Sort, because reads of entries that have since been overwritten may be among the due reads.
         sort_cold_by_key(&mut due, |(after, _)| after.index);
         due
     }

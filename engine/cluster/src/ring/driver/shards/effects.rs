@@ -34,7 +34,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
     }
 
     /// Yields so that other ready tasks can buffer more effects, and then executes them all, with one WAL write and one
-    /// packet per node. If the future is dropped, the next packet or tick executes them.
+    /// packet per node. If the future is dropped, the next packet or tick executes the effects.
     pub async fn execute_buffered(self: &Arc<Self>) {
         self.env.runtime.let_others_go().await;
         for index in 0..self.all.len() {
@@ -92,7 +92,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         out
     }
 
-    /// Runs a job inline if it does not have to wait, and returns its result. Otherwise spawns a task for it.
+    /// Runs a job inline and returns its result. If the job has to wait, spawns a task for it and returns `None`.
     fn start_job(
         self: &Arc<Self>,
         index: usize,

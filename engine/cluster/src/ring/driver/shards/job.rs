@@ -81,7 +81,7 @@ pub enum Completion<S: Storage, R: Runtime> {
 }
 
 /// Runs a storage job. Futures off the write path are boxed, because a future is as large as the largest one that it
-/// awaits, and each write creates two instances of this one.
+/// awaits, and each write creates two instances of this function's future.
 pub async fn run_job<S: Storage, R: Runtime>(
     env: &Env<S, R>,
     job: StorageJob<S, R>,

@@ -9,7 +9,7 @@ use crate::ring::replica::Replica;
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Shards<S, R> {
-    /// Whether no append waits to become durable.
+    /// Whether every append is durable.
     pub fn all_appends_durable(&self) -> bool {
         self.lock_each().all(|shard| shard.is_idle())
     }

@@ -73,7 +73,7 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         shard_of(range, self.all.len())
     }
 
-    /// Returns the shard that sent a request to another node, which is encoded in the request ID.
+    /// Returns the shard that sent a request to another node. The request ID encodes the shard.
     pub fn shard_of_request(&self, request: RequestId) -> usize {
         (request % self.all.len() as u64) as usize
     }

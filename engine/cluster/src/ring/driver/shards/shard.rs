@@ -19,9 +19,9 @@ use trilith_store::{Error, Result, Runtime, Storage};
 
 /// A notification from the shards to the driver's upper layers.
 pub enum Upcall {
-    /// A range must leave the single-replica fast path, because its Raft replica has input to process.
+    /// The driver must release an owned range, because the range's Raft replica has input to process.
     Reclaim(RangeId),
-    /// Another node has sent an RPC (a script, transaction or `WATCH`) for a range that this node leads.
+    /// Another node has sent a call (a script, transaction or `WATCH`) for a range that this node leads.
     Call(Call),
     /// A shard has a newer cluster map.
     Map(Box<ClusterMap>),
@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
     }
 }
 
-/// The reads that are pipelined between a request's writes, each with the position of the preceding write in the request.
+/// The reads that are piggybacked on a request's writes, each with the position of the preceding write in the request.
 type ReadsAwaitingIndex<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
 
 /// The replicas of some ranges, with their pending effects and requests.
@@ -68,7 +68,7 @@ pub struct Shard<S: Storage, R: Runtime> {
     pub mux: ReplicaMux,
     pub queues: SortedMap<RangeId, EffectQueue<S, R>>,
     pub requests: PendingRequests,
-    /// The pipelined reads of write requests whose log positions are not known yet.
+    /// The piggybacked reads of write requests whose log positions are not known yet.
     pub reads_awaiting_index: Queue<ReadsAwaitingIndex<S, R>>,
     pub effects: Vec<MuxEffect>,
     /// The ranges whose effect queues may be able to advance.
@@ -124,7 +124,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         }
     }
 
-    /// Whether no append waits to become durable.
+    /// Whether every append is durable.
     pub(super) fn is_idle(&self) -> bool {
         self.pending_appends.is_idle()
     }
@@ -189,8 +189,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         }
     }
 
-    /// Binds a request's pipelined reads to log positions, now that its first entry is known, and adds them to the range's
-    /// queue.
+    /// Binds a request's piggybacked reads to log positions, now that its first entry is known, and adds them to the
+    /// range's queue.
     fn assign_read_positions(&mut self, request: RequestId, range: RangeId, first: LogId) {
         if let Some(reads) = self.reads_awaiting_index.remove(request)
             && let Some(queue) = self.queues.get_mut(&range)

@@ -186,7 +186,8 @@ fn a_single_node_reads_without_a_read_index() {
     cluster.query(0, "SET k v");
     assert_eq!(try_get(&cluster, "k").unwrap(), "$1\r\nv\r\n");
     assert_eq!(try_get(&cluster, "none").unwrap(), "$-1\r\n");
-    // Once a key may have expired, the log's clock must decide, so the fast path declines.
+    // Once a key may have expired, only the range's clock can decide whether it has, so the synchronous fast path
+    // declines the read.
     cluster.query(0, "SET k v PX 1000");
     assert!(try_get(&cluster, "k").is_some());
     cluster.sleep_ms(1_000);

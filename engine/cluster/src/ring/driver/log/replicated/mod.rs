@@ -49,7 +49,8 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             };
             MuxInput::Call(forwarded, deadline_ms)
         };
-        // No timeout here: the replica multiplexer times the request out, unless the leader reports that it is in progress.
+        // No timeout here: the replica multiplexer times the request out, unless the leader reports that the request is
+        // in progress.
         let (group, timeout) = (RequestGroup::default(), (u64::MAX, Outcome::Unknown));
         self.shards.add_request(&group, range, timeout, call);
         group.wait_one().await

@@ -54,8 +54,8 @@ pub(super) fn can_piggyback<S: Storage, R: Runtime>(
     })
 }
 
-/// Sets the outcomes of piggybacked reads, once those of the writes are known. A read's outcome is unknown if it has not
-/// run and a later write may have taken effect.
+/// Sets the outcomes of piggybacked reads, once the outcomes of the writes are known. A read's outcome is unknown if
+/// the read has not run and a later write may have taken effect.
 pub(super) async fn finish<S: Storage, R: Runtime>(
     env: &Env<S, R>,
     piggybacked: PiggybackedReads<S, R>,

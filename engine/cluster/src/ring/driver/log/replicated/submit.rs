@@ -1,5 +1,5 @@
-//! Submits one attempt (a round) at a set of operations. The operations on one range form one request: a batch of writes,
-//! or one read index.
+//! Submits a round: one attempt at a set of operations. The operations on one range form one request: a batch of
+//! writes, or one read index.
 
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         for reads in remote_reads {
             self.forward_reads(ops, reads, &mut round);
         }
-        // Otherwise another task is about to execute the replicas' buffered appends and messages.
+        // If every shard already had buffered effects, the task that buffered them executes this round's effects too.
         if must_execute_effects {
             self.shards.execute_buffered().await;
         }
@@ -131,7 +131,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
     ) -> bool {
         let (first, consistency) = (&ops[pending[0]], self.consistency);
         let (range, level) = (first.range, consistency.read_level());
-        // Every second attempt is local, in case no other node is reachable.
+        // A slow local replica still serves every second attempt, in case no other node is reachable.
         let is_slow = |replica: &Replica| {
             let is_stalled = replica.is_stalled() && !replica.is_leader();
             (is_stalled || replica.is_far_behind() && !consistency.weak)
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
             }
             Kind::Read | Kind::AdvanceClock => Outcome::NotLeader(None),
         };
-        // The outcome of a client's write must not be reported as unknown while it can still be appended.
+        // The outcome of a client's write must not be reported as unknown while the write can still be appended.
         let append_ms = Some(first.deadline_ms).filter(|&at_ms| at_ms != u64::MAX);
         let deadline_ms = (now.monotonic_ms + SHARD_TIMEOUT_MS).max(append_ms.unwrap_or(0));
         let request = shard.requests.add(&self.group, deadline_ms, fallback);

@@ -1,4 +1,4 @@
-//! Commits a script's or transaction's writes on a range's leader, while it admits no other writes (rule 14).
+//! Commits a script's or transaction's writes on a range's leader, while the leader admits no other writes (rule 14).
 
 use super::{ReplicatedLog, piggyback};
 use crate::ring::driver::Consistency;
@@ -10,7 +10,7 @@ use crate::ring::replica::Replica;
 use trilith_redis::command::{no_effects_payload, with_receipts};
 use trilith_store::{Runtime, Storage};
 
-/// Keeps a replica's write admission blocked. Dropping the guard unblocks it, so that a cancelled task blocks no
+/// Keeps a replica's write admission blocked. Dropping the guard resumes writes, so that a cancelled task blocks no
 /// writes.
 pub struct WritePauseGuard<'a, S: Storage, R: Runtime> {
     log: &'a ReplicatedLog<S, R>,
@@ -24,7 +24,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
         &self,
         range: RangeId,
     ) -> Result<(WritePauseGuard<'_, S, R>, ReadPoint), JobError> {
-        // A range leaves the single-replica fast path only once the store has applied its entries.
+        // An owned range returns to its replica only once the store has applied the range's entries.
         if self.env.is_read_only() && self.shards.lock(range).mux.is_raft_bypassed(range) {
             return Err(JobError::Outcome(Outcome::Rejected(Rejection::ReadOnly)));
         }
@@ -91,7 +91,8 @@ impl<S: Storage, R: Runtime> WritePauseGuard<'_, S, R> {
         deadline_ms: u64,
     ) -> Result<(), JobError> {
         let (log, range, term) = (self.log, self.range, self.term);
-        // If a key was seen as expired, log the current time, or the next leader could resurrect it (rule 11).
+        // If a key was seen as expired, log the current time, so that the next leader cannot resurrect the key (rule
+        // 11).
         let advances_clock = !effects.ranges_with_expired.is_empty() && !log.env.is_read_only();
         let payload = effects.payloads.remove(&range);
         let Some(mut payload) = payload.or_else(|| advances_clock.then(no_effects_payload)) else {

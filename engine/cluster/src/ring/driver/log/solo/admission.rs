@@ -1,4 +1,5 @@
-//! Write admission on a single node: blocks other writes while a script or transaction computes its own from the state.
+//! Write admission on a single node: blocks other writes while a script or transaction computes its effects from the
+//! state.
 
 use async_lock::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -23,7 +24,7 @@ impl WriteAdmission {
         (self.lock.write().await, turn)
     }
 
-    /// Waits until writes are admitted. They cannot be blocked again until the guard is dropped.
+    /// Waits until writes are admitted. Writes cannot be paused again until the guard is dropped.
     pub async fn admit(&self) -> RwLockReadGuard<'_, ()> {
         if let Some(guard) = self.lock.try_read() {
             return guard;

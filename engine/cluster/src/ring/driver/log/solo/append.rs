@@ -1,4 +1,4 @@
-//! Appends entries to the WAL for ranges on the single-replica fast path, and waits until they are applied.
+//! Appends entries to the WAL for owned ranges, and waits until the entries are applied.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -34,8 +34,8 @@ pub(super) enum AppendOutcome {
 }
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
-    /// Appends writes to fast-path ranges, which fixes their order. None of `ranges` leaves the fast path before the
-    /// writes are applied. On error, nothing is appended and `writes` is not consumed.
+    /// Appends writes to the WAL for owned ranges, which fixes the order of the writes. Each of `ranges` stays owned
+    /// until the writes are applied. On error, nothing is appended and `writes` is not consumed.
     #[inline]
     pub(super) fn append(
         &self,
@@ -155,13 +155,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         self.replicated.finish(round, ops).await;
     }
 
-    /// Appends the operations whose ranges are on the fast path. Their outcome is unknown until they are finished.
+    /// Appends the operations on owned ranges. Their outcome is unknown until the caller has awaited `finish`.
     fn append_ops(&self, ops: &mut [Op<'_>]) -> Option<PendingAppend<S, R>> {
         let is_read_only = self.env.is_read_only() && self.env.store.transient_error().is_some();
         let (mut owned, mut pending) = (self.lock(), Vec::with_capacity(ops.len()));
         for (index, op) in ops.iter().enumerate() {
             if owned.is_clock_ahead(op.range) {
-                // Fall back to the replicas, which delay these writes until their clocks have stepped back.
+                // Fall back to the replicas, which delay these writes until the ranges' clocks have stepped back.
                 return None;
             }
             if op.kind != Kind::Read && op.outcome.is_none() && owned.get(op.range).is_some() {
@@ -182,8 +182,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let submission = Submission::default();
         let append_end = (!pending.is_empty() && !is_read_only)
             .then(|| self.append(owned, writes, ranges, &submission));
-        // Rejected writes must not fall back to their replicas, which would first take the ranges off the fast path, and
-        // so wait for entries that cannot be applied.
+        // Rejected writes must not fall back to their replicas, which would first reclaim the ranges, and so wait for
+        // entries that cannot be applied.
         let append_end = append_end.and_then(Result::ok);
         for &(index, _) in &pending {
             ops[index].outcome = Some(append_end.map_or(REJECTED_BY_STORE, |_| Outcome::Unknown));

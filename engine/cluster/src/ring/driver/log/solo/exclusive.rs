@@ -1,4 +1,4 @@
-//! Atomically commits the writes (effects) of a script or transaction to several ranges on the single-replica fast path.
+//! Atomically commits the writes (effects) of a script or transaction to several owned ranges.
 //!
 //! The logs of ranges are independent, so the effects become one entry per range. All entries are appended in one WAL
 //! record, which a crash cannot split.
@@ -38,14 +38,14 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
                 return Ok(point);
             }
         }
-        // If the store cannot apply its entries, they were never acknowledged, so reads need not see them. If the store is
-        // healthy, retry: some range is not on the fast path yet, or another node has joined.
+        // Entries that the store cannot apply were never acknowledged, so reads need not see them. If the store is
+        // healthy, retry: some range is not owned yet, or another node has joined.
         store.transient_error().ok_or(RETRY)?;
         Ok(ReadPoint::at(self.replicated.clocks.latest_time()))
     }
 
-    /// Advances the clocks of `ranges` to a common time. Returns the ends of their logs, and the handle of their last
-    /// append, or `None` unless all of them accept fast-path writes.
+    /// Advances the clocks of `ranges` to a common time. Returns the ends of their logs and the end of their last WAL
+    /// append. Returns `None` unless every range is owned and writable.
     fn log_tail(&self, ranges: &[RangeId]) -> Option<(ReadPoint, Option<WalAppendEnd>)> {
         let (mut owned, mut last) = (self.lock(), Vec::with_capacity(ranges.len()));
         let (mut point, mut append_end) = (ReadPoint::at(owned.now.wall_ms), None);
@@ -76,7 +76,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         let ranges = Vec::from_iter(payloads.keys().copied());
         let submission = Submission::default();
         let append_end = {
-            // A range may have left the fast path meanwhile, for example because a node has joined.
+            // The driver may have released a range meanwhile, for example because a node has joined.
             let mut owned = self.lock();
             let mut last = |range| Some(owned.get(range)?.ownership.last());
             let mut read = point.last_entries.iter().flatten();

@@ -1,6 +1,6 @@
-//! Admission of writes on a storage that [keeps a reserve](Storage::keeps_reserve). While it is full, writes that add data
-//! are rejected, and the others are retried for up to 5 s, until the log has space for them. The last 256 KiB (2 MiB in
-//! OPFS) are reserved for elections, DEL, FLUSHDB and FLUSHALL.
+//! Admission of writes on a storage that [keeps a reserve](Storage::keeps_reserve). While the storage is full, writes
+//! that add data are rejected, and other writes are retried for up to 5 s, until the log has space for them. The last
+//! 256 KiB (2 MiB in OPFS) are reserved for elections, DEL, FLUSHDB and FLUSHALL.
 
 use super::SoloLog;
 use crate::ring::driver::Op;
@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             && !self.env.is_overdue(start_ms + RETRY_TIMEOUT_MS)
     }
 
-    /// On a single node, waits until the ranges that `ops` write are on the fast path, for example after a start. An entry
+    /// On a single node, waits until the driver owns the ranges that `ops` write, for example after a start. An entry
     /// appended through Raft cannot be discarded, so one that does not fit would block the log.
     pub async fn await_fast_path(&self, ops: &[Op<'_>], start_ms: u64) {
         self.await_clock_step_back(ops).await;

@@ -1,9 +1,9 @@
-//! The single-replica fast path: the driver [owns](super::ownership) the log of a range that has no other replica, and
+//! The log of owned ranges: the driver [owns](super::ownership) the log of a range that has no other replica, and
 //! bypasses Raft.
 //!
-//! Writes are appended to the WAL in arrival order. The tasks that wait for them make them durable and apply them, as in an
-//! embedded store. An operation that cannot be appended directly, for example while its range is not on the fast path, is
-//! passed to the range's Raft replica.
+//! Writes are appended to the WAL in arrival order. The waiting tasks persist and apply the writes themselves, as in an
+//! embedded store. An operation that cannot be appended directly, for example while its range is not owned, is passed
+//! to the range's Raft replica.
 
 pub mod admission;
 mod append;
@@ -26,13 +26,13 @@ use crate::ring::mux::MuxInput;
 use admission::WriteAdmission;
 use trilith_store::{Runtime, Storage};
 
-/// The log of single-replica ranges, which appends directly to the WAL and bypasses Raft.
+/// The log of owned ranges, which appends directly to the WAL and bypasses Raft.
 pub struct SoloLog<S: Storage, R: Runtime> {
     env: Arc<Env<S, R>>,
     shards: Arc<Shards<S, R>>,
     owned: Arc<OwnedRanges>,
     admission: WriteAdmission,
-    /// The fallback for operations on ranges that are not on the fast path.
+    /// The fallback for operations on ranges that are not owned.
     replicated: ReplicatedLog<S, R>,
 }
 
@@ -52,13 +52,13 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         self.owned.lock(|| self.env.now())
     }
 
-    /// Whether a range is on the single-replica fast path at this moment.
+    /// Whether the driver owns a range at this moment.
     #[inline]
     pub fn owns(&self, range: RangeId) -> bool {
         (self.owned.atomics_of(range)).is_some_and(|state| state.epoch().is_some())
     }
 
-    /// Moves every range of a shard to the fast path, if its replica permits that.
+    /// Takes ownership of every range of a shard whose replica grants it.
     pub fn acquire(&self, shard: &mut Shard<S, R>, now: Now) {
         for (&range, _) in shard.queues.iter().filter(|(_, queue)| queue.is_idle()) {
             if let Some(ownership) = shard.mux.grant_log_ownership(now, range) {
@@ -67,7 +67,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         }
     }
 
-    /// Moves ranges to the fast path if their replicas permit that, and ticks all replicas.
+    /// Takes ownership of every range whose replica grants it, and ticks all replicas.
     pub fn tick_ranges(&self) {
         self.shards.step_each(|shard, now| {
             self.acquire(shard, now);
@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         });
     }
 
-    /// Returns a range from the fast path to its Raft replica, once everything that was logged is applied.
+    /// Hands an owned range back to its Raft replica, once everything that was logged is applied.
     pub fn release(&self, range: RangeId) {
         let Some(OwnedRange {
             ownership,
@@ -97,19 +97,19 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         });
     }
 
-    /// The ID of a fast-path range's last entry.
+    /// The ID of an owned range's last entry.
     pub fn last_log_id(&self, range: RangeId) -> Option<LogId> {
         Some(self.lock().get(range)?.ownership.last())
     }
 
-    /// The number of client writes and reads that a range served on the fast path.
+    /// The number of client writes and reads that a range served while it was owned.
     pub fn request_counts(&self, range: RangeId) -> (u64, u64) {
         self.owned.atomics_of(range).map_or((0, 0), |state| {
             (state.writes.load(Relaxed), state.reads.load(Relaxed))
         })
     }
 
-    /// Advances the clocks of all fast-path ranges to the host's wall clock. Returns the ranges whose clocks must step
+    /// Advances the clocks of all owned ranges to the host's wall clock. Returns the ranges whose clocks must step
     /// back.
     pub fn advance_clocks(&self) -> Vec<RangeId> {
         let mut owned = self.lock();
@@ -120,8 +120,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         self.env.mode.ranges().filter(is_ahead).collect()
     }
 
-    /// Waits until no range of an atomic group of writes is stepping its clock back. For such a step, the ranges leave the
-    /// fast path, and then return to it one by one.
+    /// Waits until no range of an atomic group of writes is stepping its clock back. For such a step, the driver
+    /// releases the ranges, and then reacquires them one by one.
     pub async fn await_clock_step_back(&self, ops: &[Op<'_>]) {
         let deadline_ms = self.env.now_ms() + RETRY_TIMEOUT_MS;
         let is_stepping_back = || {

@@ -1,5 +1,4 @@
-//! Runs a client's [`Pipeline`] of writes and reads in one append, if all of its ranges are on the single-replica fast
-//! path.
+//! Runs a client's [`Pipeline`] of writes and reads in one append, if all of its ranges are owned.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -147,7 +146,7 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             can_stream: consistency.accepts_streaming,
         };
         let submission = Submission::new(Pipeline::new(std::mem::take(commands), run, options));
-        // A range that is only read must not leave the fast path before the pipeline has run either.
+        // Ranges that the pipeline only reads must also stay owned until the pipeline has run.
         let ranges = plan.commands.iter().map(|&(range, _)| range);
         let writes = plan.commands.iter().filter_map(|(range, payload)| {
             let payload = match payload {
@@ -165,8 +164,8 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
     }
 }
 
-/// Advances the clocks of the ranges that the plan reads to a common time, and returns that time, or `None` unless all
-/// ranges of the plan accept fast-path writes.
+/// Advances the clocks of the ranges that the plan reads to a common time, and returns that time. Returns `None` unless
+/// every range of the plan is owned and writable.
 #[inline]
 fn advance_read_clocks(owned: &mut OwnedRangesGuard<'_>, plan: &PipelinePlan) -> Option<u64> {
     let ranges =

@@ -1,6 +1,5 @@
-//! Reads of ranges on the single-replica fast path. Such a range has no other voter, and every acknowledged write is
-//! applied, so a read needs no lock and no leadership confirmation: it is valid if the range stayed on that path
-//! throughout.
+//! Reads of owned ranges. Such a range has no other voter, and every acknowledged write is applied, so a read needs no
+//! lock and no leadership confirmation: the result is valid if the range stayed owned throughout the read.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -29,14 +28,15 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         })
     }
 
-    /// Serves a read of a fast-path range from memory. If that is not possible, returns `None` and writes nothing to `out`.
+    /// Serves a read of an owned range from memory. If that is not possible, returns `None` and writes nothing to
+    /// `out`.
     #[inline]
     pub fn read_now(&self, range: RangeId, command: &Command, out: &mut Encoder<'_>) -> Option<()> {
         let (env, state) = (&self.env, self.owned.atomics_of(range)?);
         let epoch = state.epoch().filter(|_| env.stop_reason().is_none())?;
         let now_ms = || env.runtime.wall_ms().max(state.time_ms.load(Relaxed));
-        // A range that has left the fast path meanwhile may have moved to other nodes, and its local replica may have been
-        // destroyed.
+        // A range that the driver has released meanwhile may have moved to other nodes, and its local replica may have
+        // been destroyed.
         let is_valid = || state.epoch() == Some(epoch);
         let (hits, misses) = match command.split_database() {
             (database, Command::Get(key)) => {

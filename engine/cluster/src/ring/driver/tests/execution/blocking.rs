@@ -96,7 +96,8 @@ fn a_client_blocked_on_several_keys_gets_one_element() {
 fn a_retry_does_not_change_the_order_in_which_keys_are_served() {
     let cluster = Cluster::standalone(3);
     let (leader, follower) = cluster.leader_and_follower();
-    // A client's arrival schedules a retry of its keys in sorted order. Some delays make the push coincide with it.
+    // A client's arrival schedules a retry of its keys in sorted order. Some delays make the push coincide with that
+    // retry.
     for delay_ms in 10..150 {
         let client = cluster.send_blocking(follower, command("BLPOP b a 0"));
         cluster.sleep_ms(delay_ms);

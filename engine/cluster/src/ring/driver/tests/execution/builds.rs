@@ -1,4 +1,5 @@
-//! Commands that build their result incrementally. Tiny limits make a few hundred elements a large collection.
+//! Commands that build their result incrementally. With tiny limits, a few hundred elements count as a large
+//! collection.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! The wire encoding of calls (RPCs) between drivers, and of their results.
 //!
-//! Nodes of different releases exchange these during an upgrade. postcard identifies variants and fields by position, so
-//! reordering them compiles, passes every other test, and breaks mixed clusters. Never change an expectation here.
+//! Nodes of different releases exchange these messages during an upgrade. postcard identifies variants and fields by
+//! position, so reordering them compiles, passes every other test, and breaks mixed clusters. Never change an
+//! expectation here.
 
 use bytes::Bytes;
 

@@ -2,7 +2,7 @@
 
 use crate::ring::driver::tests::*;
 
-/// A range with one replica normally takes the fast path, on which local writes bypass the Raft replica's write admission.
+/// A range with one replica is normally an owned range, whose local writes bypass the Raft replica's write admission.
 #[test]
 fn a_write_does_not_overtake_a_script_that_waits_for_the_disk() {
     let mut cluster = Cluster::new(2, (1, 1, 1));

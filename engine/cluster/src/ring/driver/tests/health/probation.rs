@@ -1,4 +1,4 @@
-//! A preferred leader that keeps failing waits increasingly long to regain its ranges (rule 20).
+//! A preferred leader that keeps failing waits longer each time to regain its ranges (rule 20).
 
 use super::*;
 

@@ -129,8 +129,8 @@ fn a_backward_clock_step_does_not_resurrect_expired_keys() {
     }
 }
 
-/// A renewed key is still indexed under its old deadline. Garbage collection moves it to the new deadline, which its cursor
-/// has already passed on its way to the later key.
+/// A renewed key is still indexed under its old deadline. Garbage collection reindexes the key under the new deadline,
+/// which the cursor has already passed while advancing to a key that expires later.
 #[test]
 fn an_expired_key_whose_ttl_was_renewed_is_not_resurrected() {
     let cluster = Cluster::single_node(MAJORITY, 2);

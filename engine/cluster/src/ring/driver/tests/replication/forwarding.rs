@@ -7,7 +7,7 @@ use crate::ring::mux::CallOrigin;
 
 const REQUESTS_PER_CLIENT: usize = 60;
 
-/// Starts two clients that increment `n` through one node: one pipelines commands, the other scripts.
+/// Starts two clients that increment `n` through one node: one pipelines plain commands, the other pipelines scripts.
 fn start_clients(cluster: &Cluster, index: usize) -> [Replies; 2] {
     [command("INCR n"), cluster.script(index, "INCR n")].map(|increment| {
         cluster.spawn_client(index, vec![vec![increment; 3]; REQUESTS_PER_CLIENT / 3])

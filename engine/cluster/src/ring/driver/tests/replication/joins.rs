@@ -1,4 +1,4 @@
-//! A second node joins while the first has requests in progress on the single-replica fast path, which bypasses Raft.
+//! A second node joins while the first has requests in progress on owned ranges, which bypass Raft.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

@@ -1,4 +1,4 @@
-//! Entries that are larger than a node's memory budget, and the quota that keeps them rare.
+//! Entries that are larger than a node's memory budget, and the quota that keeps such entries rare.
 
 use crate::ring::driver::tests::*;
 

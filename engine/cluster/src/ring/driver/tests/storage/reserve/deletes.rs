@@ -127,7 +127,7 @@ fn write_larger_than_the_storage_is_rejected() {
     for seed in 0..4 {
         let mut fixture = Fixture::new(seed * 4 + 3);
         fixture.run_ok("SET first 1");
-        // After reopening, the range is not yet on the single-replica fast path.
+        // After reopening, the driver does not own the range yet.
         fixture.reopen();
         assert_eq!(fixture.query(&writes[seed as usize % 4]), STORAGE_FULL);
         fixture.sleep_ms(2_000);

@@ -10,11 +10,12 @@ fn run_with_full_wal(pipeline: &[&str], reads: &[&str]) -> (Vec<Reply>, Vec<Repl
     fixture.run_ok("RPUSH l a b c d");
     fixture.sleep_ms(100);
     assert_eq!(fixture.access(), Access::ReadWrite);
-    // An injected fault could hit an earlier sync that writes nothing, and the pipeline would never be logged.
+    // Limit the capacity instead of injecting a fault. A fault could hit an earlier sync that writes nothing, and the
+    // pipeline would then never be logged.
     fixture.leave_free(0);
     let start = fixture.runtime.monotonic();
     let replies = fixture.run(pipeline);
-    // Only a write that was logged waits for the WAL repair, so elapsed time shows that it was logged.
+    // Only a write that was logged waits for the WAL repair, so any elapsed time proves that the pipeline was logged.
     let has_waited = fixture.runtime.monotonic() > start;
     assert!(has_waited, "{pipeline:?}: {replies:?}");
     let state = fixture.run(reads);
