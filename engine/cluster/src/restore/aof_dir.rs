@@ -22,7 +22,7 @@ const MAX_MANIFEST_BYTES: u64 = 16 << 20;
 pub enum ScanDepth {
     /// Only the files needed for the latest state.
     Newest,
-    /// Superseded files too, but only the headers of RDB files.
+    /// All files, including superseded ones. Of an RDB file, only the header is read.
     Headers,
     /// Every file in full.
     Full,

@@ -1,8 +1,9 @@
 //! Per-range completeness of one node's archive at a restore point, used to restore a cluster's ranges.
 //!
 //! A node archives what it applies, so an archive holds a prefix of each range's committed entries, and the archives of two
-//! replicas differ only in length. A range is complete unless its keys changed since the base file without a logged
-//! command, because its replica was installed from a snapshot or removed. The AOF marks that with `#GAP`.
+//! replicas differ only in length. A range is complete unless its keys changed after the base file without a logged
+//! command, which happens when its replica is installed from a snapshot or removed. The AOF marks such a change with
+//! `#GAP`.
 
 use super::inventory::{Inventory, ScannedFile};
 use trilith_redis::Mode;
@@ -17,7 +18,7 @@ pub struct RangeCoverage {
     pub last_index: SortedMap<u32, u64>,
     /// The ranges for which the archive has every key as of `last_index`.
     pub complete: SortedSet<u32>,
-    /// Whether the archive has data at or after the restore point. If not, its node was stopped or idle.
+    /// Whether the archive has data at or after the restore point. False if its node was stopped or idle.
     pub is_current: bool,
     /// The end of the last FLUSHALL, as a file index in the chain and an offset.
     pub(super) last_flushall: Option<(usize, u64)>,
@@ -54,7 +55,7 @@ impl Inventory {
             if !scan.positions.is_complete() {
                 return None;
             }
-            // A file that starts after the restore point has no positions for it.
+            // A file that starts after the restore point has no positions as of that point.
             if scan.cutoff_positions.is_complete() {
                 positions = scan.cutoff_positions.clone();
             }

@@ -112,8 +112,8 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         }
     }
 
-    /// Whether a command passes the range filter. Only Trilith's own AOFs are filtered, and there a command's keys are all
-    /// in one range. FLUSHALL does not pass, because a filtered load starts after the last one.
+    /// Whether a command passes the range filter. Only Trilith's own AOFs are filtered, and in those all keys of a command
+    /// are in one range. FLUSHALL does not pass, because a filtered load starts after the last FLUSHALL.
     fn passes_filter(&self, command: &Command) -> bool {
         self.filter.as_ref().is_none_or(|filter| {
             let key = command.args.get(if command.is("xgroup") { 2 } else { 1 });

@@ -35,8 +35,8 @@ struct BulkLoad<S: Storage, R: Runtime> {
     /// load.
     max_collection_bytes: u64,
     is_overflowing: bool,
-    /// The deferred commands, keyed by collection number. `overflowed` lists their collections, unless a later value
-    /// replaced them.
+    /// The deferred commands, keyed by collection number. `overflowed` maps each key that has such commands to its
+    /// collection number. A key is removed from that map when a later value replaces its collection.
     commands: Sorter<S, R>,
     overflowed: BTreeMap<(u8, Bytes), u64>,
     collection_number: u64,

@@ -12,7 +12,7 @@ impl<S: Storage, R: Runtime> Sink for Driver<S, R> {
             return Err(error);
         }
         let replies = self.execute(batch, Consistency::default()).await;
-        // A reply may only report an unknown outcome, so return the store's underlying error.
+        // An error reply may say only that the outcome is unknown, so return the store's underlying error.
         if replies.iter().any(Reply::is_error)
             && let Some(cause) = self.transient_error().or_else(|| self.failure())
         {

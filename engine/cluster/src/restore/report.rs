@@ -71,7 +71,7 @@ pub struct Report {
     pub last_timestamp: Option<u64>,
     /// The restorable time intervals of the AOF directory; empty for a single file.
     pub covered: Vec<TimeSpan>,
-    /// The index of each range's last loaded entry; `None` if the files record no positions, like Redis's.
+    /// The index of each range's last loaded entry; `None` if the files record no positions (Redis's files never do).
     pub positions: Option<Positions>,
 }
 

@@ -17,7 +17,7 @@ pub trait Sink: MaybeSend {
     /// An error aborts the whole load. A failure of a single command is returned as an error reply instead.
     fn run(&mut self, batch: Vec<Command>) -> impl Future<Output = Result<Vec<Reply>>> + MaybeSend;
 
-    /// Returns the bulk interface for RDB values, which an empty store offers until its first command.
+    /// Returns the bulk interface for RDB values. An empty store offers this interface until it runs its first command.
     fn bulk(&mut self) -> Option<&mut dyn BulkSink> {
         None
     }
@@ -27,8 +27,8 @@ pub trait Sink: MaybeSend {
         false
     }
 
-    /// Whether the sink, like Redis, can mark a stream entry as pending only while the entry exists. If so, deleted entries
-    /// that are still pending are loaded as temporary placeholders.
+    /// Whether the sink, like Redis, can mark a stream entry as pending only while the entry exists. For such a sink,
+    /// deleted entries that are still pending are loaded as temporary placeholders.
     fn needs_pending_entry_placeholders(&self) -> bool {
         false
     }

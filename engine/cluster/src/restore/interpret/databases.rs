@@ -11,7 +11,7 @@ use trilith_redis::archive::aof;
 #[derive(Debug, Default)]
 pub(in crate::restore) struct Databases {
     selected: u64,
-    /// The final database for the keys of each swapped database.
+    /// For each swapped database, the database in which its keys end up after the remaining swaps.
     targets: BTreeMap<u64, u64>,
     swaps_left: usize,
 }

@@ -2,7 +2,7 @@
 //!
 //! An AOF records the deletion of an expired key as a separate command. A past or imminent deadline is therefore deferred:
 //! the sink gets a placeholder in the far future. After replay, each such key that still has a deadline gets its real one.
-//! This leaves it to the sink to determine which commands remove a deadline, such as popping a list's last element.
+//! The sink thus determines which commands remove a deadline, for example by popping a list's last element.
 
 use bytes::Bytes;
 
@@ -90,7 +90,7 @@ impl<K: Sink> Interpreter<'_, K> {
         self.set_deadline(&key, deadline_ms).await
     }
 
-    /// Sets a key's deadline, unless it is 0.
+    /// Sets a key's deadline. Does nothing if `deadline_ms` is 0.
     pub(in crate::restore) async fn set_deadline(
         &mut self,
         key: &Key,

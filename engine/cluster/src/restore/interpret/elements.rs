@@ -3,8 +3,8 @@
 //! The real deadlines of a hash's first fields are kept in memory. Further deadlines are instead *shifted* into the far
 //! future, and a final scan restores them, so that memory use does not grow with the size of a hash.
 //!
-//! Trilith does not store deadlines of set members. They are tracked likewise, but only to remove the members that are
-//! still expired after replay.
+//! Trilith does not store deadlines of set members. Those deadlines are tracked too, but only to remove the members that
+//! are still expired after replay.
 
 use std::collections::BTreeMap;
 
@@ -129,7 +129,8 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(true)
     }
 
-    /// Returns the fields whose real deadlines meet the condition. Valkey logs every field that the client named.
+    /// Returns the fields whose real deadlines meet the command's condition. Valkey logs every field that the client named,
+    /// whether or not the field met the condition.
     async fn fields_meeting_condition(
         &mut self,
         key: &Key,

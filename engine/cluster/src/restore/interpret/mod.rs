@@ -73,7 +73,7 @@ pub(super) struct Interpreter<'a, K> {
     key_deadlines: BTreeMap<Key, u64>,
     /// The deferred deadlines of hash fields and set members.
     element_deadlines: BTreeMap<Key, elements::DeferredElements>,
-    /// Keys whose values could not be loaded, as database and name hash: full names could take too much memory.
+    /// Keys whose values could not be loaded, as (database, hash of the name). Full names could take too much memory.
     unknown_keys: BTreeSet<(u64, u64)>,
     /// Number of items skipped in the current file, by description.
     pub(super) skipped: SortedMap<String, u64>,
@@ -137,7 +137,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
         to_client_form(&mut command);
         let mut args = command.args;
-        // Parsing consumes the arguments. Only skipping a command needs more than its name.
+        // Parsing consumes the arguments, so save them if the command may be skipped. An error needs only the name.
         let saved_args = match self.skip_unsupported {
             true => args.clone(),
             false => args[..1].to_vec(),
@@ -247,7 +247,8 @@ pub fn to_client_form(command: &mut aof::Command) {
     }
 }
 
-/// Valkey allows later field deadlines than Redis and Trilith do. The deadline is the only number before FIELDS.
+/// Caps a command's field deadline at the maximum of Redis and Trilith; Valkey allows later deadlines. The deadline is the
+/// only number before FIELDS.
 fn cap_field_deadline(args: &mut [Bytes]) {
     let is_before_fields = |arg: &&mut Bytes| !arg.eq_ignore_ascii_case(b"fields");
     for arg in args.iter_mut().skip(2).take_while(is_before_fields) {

@@ -53,7 +53,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let replies = self.sink.run(commands).await?.into_iter();
         for ((reply, offset), claimed) in replies.zip(offsets).zip(claimed) {
             if let Reply::Array(ids) = &reply {
-                // XCLAIM returns the entries that it has made pending. The others had been deleted, and count as lost.
+                // XCLAIM returns the entries that it made pending. Any other claimed entry was deleted, and counts as lost.
                 for _ in ids.len()..claimed {
                     self.lost_count += 1;
                     self.count_skipped("pending entry of a deleted message");

@@ -9,7 +9,7 @@ use super::{DeadlineDeferral, Interpreter, Key};
 use crate::restore::{BulkSink, Sink};
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Returns the bulk interface, unless buffered commands must be sent first.
+    /// Returns the sink's bulk interface, or `None` if it has none or buffered commands must be sent first.
     fn bulk(&mut self) -> Option<&mut dyn BulkSink> {
         self.sink.bulk().filter(|_| self.batch.is_empty())
     }

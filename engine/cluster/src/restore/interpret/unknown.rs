@@ -15,11 +15,11 @@ use trilith_redis::command::{
 use trilith_store::Result;
 use trilith_store::record::hash_key;
 
-/// This many tracked keys take about 300 MB.
+/// The maximum number of tracked keys, which take about 300 MB at this limit.
 const MAX_UNKNOWN_KEYS: usize = 10_000_000;
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Whether a key is within Trilith's limits. Any other key is counted as skipped or causes an error.
+    /// Returns whether a key is within Trilith's limits. A key beyond the limits is counted as skipped or causes an error.
     pub(in crate::restore) fn check_key_limits(&mut self, key: &Key) -> Result<bool> {
         if key.name.len() > MAX_KEY_BYTES {
             self.lost_count += 1;

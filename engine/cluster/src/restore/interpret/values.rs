@@ -34,7 +34,7 @@ enum PayloadSource {
 }
 
 impl DeadlineDeferral {
-    /// Returns the lowest deferral level at which this string's deadline is withheld until replay ends.
+    /// Returns the lowest deferral level at which this string's deadline is deferred until replay ends.
     pub(super) fn for_string(value: &[u8]) -> Self {
         match value.len() {
             ..=SHORT_STRING_BYTES => Self::Everything,
@@ -272,8 +272,8 @@ impl<K: Sink> Interpreter<'_, K> {
         Some(transfer)
     }
 
-    /// Applies a RENAME, MOVE or COPY. A cluster rejects these across slots, so the value is read and written again unless
-    /// the sink can rename the key itself.
+    /// Applies a RENAME, MOVE or COPY. A cluster rejects these commands across slots, so the value is read from the source
+    /// key and written to the destination, unless the sink can rename the key itself.
     pub(super) async fn transfer(&mut self, transfer: KeyTransfer) -> Result<()> {
         let KeyTransfer {
             from,

@@ -1,9 +1,9 @@
 //! Recovers the latest state from the intact parts of a node's archive.
 //!
-//! Normally that is the newest base file and the AOFs after it. If one is corrupt, the same data may be available from an
-//! older base retained for point-in-time recovery, or from the RDB snapshot, plus the later AOFs. Otherwise recovery uses
-//! the state before the corruption or the snapshot, whichever is newer. All files are verified before loading starts, so
-//! the result is always a state that the node once had.
+//! Normally recovery loads the newest base file and the AOFs after it. If one of those files is corrupt, the same data may
+//! be available from an older base retained for point-in-time recovery, or from the RDB snapshot, plus the later AOFs. If
+//! neither has the data, recovery uses the state before the corruption or the snapshot, whichever is newer. All files are
+//! verified before loading starts, so the result is always a state that the node once had.
 
 mod overlap;
 mod plan;

@@ -1,9 +1,9 @@
 //! Finds the AOF commands that the RDB snapshot already includes.
 //!
-//! These must not be applied again: an RPUSH would add its elements twice. When a node starts a snapshot, it writes a
-//! marker with its ranges' log positions to the AOF, and loading resumes there. The marker can be missing: older versions
-//! wrote none, and a crash may lose it. The snapshot then lies between two other markers, and the commands between them are
-//! usable only if they are idempotent.
+//! Those commands must not be applied again: an RPUSH would add its elements twice. When a node starts a snapshot, it
+//! writes a marker with its ranges' log positions to the AOF, and loading resumes there. The marker can be missing: older
+//! versions wrote none, and a crash may lose it. The snapshot then lies between two other markers, and the commands between
+//! those markers are usable only if all are idempotent.
 
 use trilith_redis::archive::aof::{Command, Positions};
 

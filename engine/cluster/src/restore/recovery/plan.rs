@@ -53,8 +53,8 @@ pub(super) fn choose(
     Some(plans.swap_remove(best))
 }
 
-/// Whether any range has advanced since `before`. Other ranges may have left the node meanwhile. Timestamps cannot decide
-/// this, because the archive's time stands still after a backward clock step.
+/// Whether any range has advanced since `before`. One is enough, as other ranges may have left the node meanwhile.
+/// Timestamps cannot be used instead, because the archive's timestamps stop advancing after a backward clock step.
 fn has_advanced(positions: &Positions, before: &Positions) -> bool {
     let mut ranges = before.iter();
     ranges.any(|(range, index)| index > 0 && positions.get(range) > Some(index))
@@ -167,7 +167,7 @@ fn plan_from_dump(
         }
         file.start = file.start.max(commands.overlap.covered_until);
     }
-    // Otherwise some keys would revert to values older than the snapshot's.
+    // AOFs that end before the snapshot would revert some keys to values older than the snapshot's.
     let reaches_dump = plan.positions.as_ref()?.covers(dump_positions);
     reaches_dump.then_some(plan)
 }

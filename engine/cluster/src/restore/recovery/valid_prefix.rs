@@ -137,8 +137,8 @@ impl PrefixChecker {
         self.verified = Some(self.current.clone());
     }
 
-    /// Ends the prefix at the first gap that a correct checksum covers, or else with `stop`. Without checksums, the prefix
-    /// extends to `parsed_bytes`.
+    /// Ends the prefix at the first gap or the last correct checksum, whichever comes first, or at `parsed_bytes` if there
+    /// is neither. `stop` is the reason, unless the prefix ends at a gap.
     fn finish(mut self, parsed_bytes: u64, stop: Option<StopReason>) -> ValidPrefix {
         let is_checksummed = |before: &ReadState, verified: &ReadState| before.end < verified.end;
         match (self.gap, self.verified) {

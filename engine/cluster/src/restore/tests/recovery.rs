@@ -134,7 +134,7 @@ impl History {
         Archive(files)
     }
 
-    /// Returns the number of batches after which `found` was the state.
+    /// Returns the number of batches after which the node's state was `found`.
     fn batch_count_of(&self, found: &Pairs) -> Option<u64> {
         let index = self.states.iter().rposition(|state| state == found)?;
         Some(index as u64)
@@ -366,7 +366,7 @@ fn recovery_after_any_bit_flip_yields_a_past_state() {
 #[test]
 fn replay_stops_at_a_gap_unless_a_later_snapshot_exists() {
     let history = History::new();
-    // The files after the gap continue from a snapshot that was taken after it.
+    // The files after the gap are usable only on top of a snapshot that was taken after the gap.
     for (dump_batches, batches) in [(14, 18), (20, BATCHES)] {
         let mut archive = history.archive(dump_batches);
         let file = archive.incremental_file(3);

@@ -19,7 +19,7 @@ pub enum Outcome {
     },
     /// The read may proceed: the applied state is recent enough.
     Read {
-        /// The confirmed read index, or else the applied index.
+        /// The confirmed read index, or the applied index for a weak read.
         index: Index,
         /// For a weak read, the milliseconds since the last message from a leader.
         behind_ms: Option<u64>,
@@ -40,7 +40,7 @@ pub enum Outcome {
         replies: Vec<Reply>,
         /// The entry of the first write. The other entries follow consecutively.
         first: LogId,
-        /// Whether the remaining writes may take effect. Otherwise they never will.
+        /// Whether the remaining writes may still take effect. If false, they never will.
         is_rest_unknown: bool,
     },
 }
@@ -48,7 +48,7 @@ pub enum Outcome {
 /// The reason why a request was rejected without being appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rejection {
-    /// Fewer replicas are reachable than must store the write.
+    /// Fewer replicas are reachable than the write quorum requires.
     TooFewReplicas,
     /// The leader is busy, for example because too many writes are waiting to be committed.
     Busy,

@@ -1,8 +1,8 @@
 //! The meta range, which stores the cluster map: members, replica placement and cluster settings.
 //!
-//! The meta range does not control other ranges directly: each range's own log holds its membership, and its leader moves
-//! it towards the placement table, one change at a time ([`mover`]). The meta range uses majority quorums on up to five
-//! nodes, and is always fsynced. Every node keeps the newest [`ClusterMap`] that it has received.
+//! The meta range does not control other ranges directly: each range's own log holds its membership, and the range's leader
+//! moves that membership towards the placement table, one change at a time ([`mover`]). The meta range uses majority
+//! quorums on up to five nodes, and is always fsynced. Every node keeps the newest [`ClusterMap`] that it has received.
 
 mod encoding;
 mod map;

@@ -1,7 +1,7 @@
 //! Computes the next membership change that moves a range towards its target placement.
 //!
-//! A pure function of the configuration and the target. Each leader calls it repeatedly, so the range converges on the
-//! placement table regardless of crashes.
+//! The change is a pure function of the configuration and the target. Each leader recomputes it repeatedly, so the range
+//! converges on the placement table regardless of crashes.
 
 use crate::ring::effect::ConfigChange;
 use crate::ring::ids::NodeId;
@@ -10,8 +10,8 @@ use crate::ring::quorum::Quorum;
 
 /// Returns the next membership change, or `None` if none is needed or possible yet.
 ///
-/// A cluster of fewer than N nodes has one voter; the others are learners until there are enough of them, and then all
-/// become voters at once.
+/// A cluster of fewer than N nodes has one voter, and its other nodes are learners. Once there are N nodes, the learners
+/// all become voters at once.
 ///
 /// ```
 /// use trilith_cluster::ring::effect::ConfigChange;

@@ -13,8 +13,8 @@ use trilith_store::sorted::SortedMap;
 /// A change to the cluster map, logged as an entry of the meta range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proposal {
-    /// Installs the initial cluster map, or replaces an older one. The latter restores changes that were lost with the meta
-    /// replicas but survive in the members' maps.
+    /// Installs the initial cluster map, or replaces an older map. Replacing the map restores changes that were lost with
+    /// the meta range's replicas but survive in the members' copies of the map.
     Bootstrap(Box<ClusterMap>),
     /// Adds a node, or updates its record. A draining node remains draining.
     Join {
@@ -33,7 +33,7 @@ pub enum Proposal {
     MoveSettings(MoveSettings),
     /// Changes ACL users atomically.
     Users(Vec<UserChange>),
-    /// Raises the cluster's semantics version, provided that every member is listed.
+    /// Raises the cluster's semantics version, provided that every member is listed in `supported_by`.
     Semantics {
         /// The new semantics version.
         semantics: u8,
@@ -42,8 +42,8 @@ pub enum Proposal {
     },
     /// Changes function libraries atomically. Nodes at the oldest semantics version cannot decode this variant.
     Libraries(Vec<LibraryChange>),
-    /// Makes a voter the preferred leader. Only for standalone mode, which nodes too old to decode this variant cannot
-    /// join.
+    /// Makes a voter the preferred leader. Used only in standalone mode. Nodes too old to decode this variant cannot join a
+    /// cluster in that mode.
     PreferLeader(NodeId),
     /// Swaps a dead member for a new node in one change, so that no range drops below N replicas. This and later variants
     /// need semantics version 5.
@@ -55,9 +55,9 @@ pub enum Proposal {
         /// The new node's record; its state is ignored.
         info: MemberInfo,
     },
-    /// Removes a dead member, unless fewer than N would be left to hold replicas.
+    /// Removes a dead member, unless fewer than N members would be left to hold replicas.
     Retire(NodeId),
-    /// Sets [`Replacements::after_ms`](super::Replacements::after_ms).
+    /// Sets the replacement timeout, [`Replacements::after_ms`](super::Replacements::after_ms).
     ReplaceAfter(u64),
 }
 
@@ -116,7 +116,7 @@ pub enum ProposalError {
     /// At least one node has to hold the data.
     #[error("the node is the last active member")]
     LastNode,
-    /// A removed node's store is stale.
+    /// The node was removed, so its store is stale.
     #[error("the node was removed and can only rejoin with an empty data directory")]
     Removed,
     /// A concurrent change was applied first.
@@ -185,7 +185,7 @@ impl ClusterMap {
         let replicas = usize::from(self.quorum.replica_count());
         self.table = place(&self.table, &self.placement_members(), replicas);
         if *self != before {
-            // A map from another node may have any version.
+            // Saturate, because a map from another node may have any version number.
             self.version = self.version.saturating_add(1);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Replacement of dead members in the cluster map (rule 19). `driver/admin/replacement.rs` decides when.
+//! Replacement of dead members in the cluster map (rule 19). `driver/admin/replacement.rs` decides when to replace one.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,13 +12,13 @@ use trilith_store::sorted::SortedMap;
 pub struct Replacements {
     /// The time a member may be unreachable before its replicas are rebuilt on other nodes; 0 for no limit.
     pub after_ms: u64,
-    /// The members that were removed automatically, each with the new node that took its address, if any. Their data
-    /// directories are left untouched if they return.
+    /// The members that were removed automatically, each with the new node that took its address, if any. If such a member
+    /// returns, its data directory is left untouched.
     pub replaced: SortedMap<NodeId, Option<NodeId>>,
 }
 
 impl ClusterMap {
-    /// Removes a dead member, and gives its replicas to its successor or else to the other members.
+    /// Removes a dead member. Its replicas go to `successor`, or to the other members if there is no successor.
     pub(super) fn replace(
         &mut self,
         dead: NodeId,

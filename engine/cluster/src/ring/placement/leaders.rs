@@ -1,5 +1,5 @@
 //! Chooses each range's leader among its replicas. Current leaders are kept where they fit their members' shares, and each
-//! missing one is assigned by an augmenting path.
+//! range without a leader is assigned one by an augmenting path.
 
 use super::path::{self, DeadEnds, Edge, ResidualGraph, Vertex};
 use super::shares::{self, IdealShare};
@@ -90,8 +90,8 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Removes leaderships from members above their share, first those that another replica's node has the capacity to
-    /// take.
+    /// Removes leaderships from members above their share, starting with the ranges that another member with a replica and
+    /// spare capacity can lead.
     fn drop_surplus_leaderships(&mut self) {
         for member in 0..self.eligible.len() {
             if self.led[member].len() <= self.shares[member] {

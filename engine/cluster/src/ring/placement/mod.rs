@@ -152,8 +152,8 @@ impl EligibleMembers {
         row.iter().map(|&member| self.ids[member]).collect()
     }
 
-    /// A pseudo-random key that breaks ties when ranges are assigned to or taken from a member. It differs between members,
-    /// so that each shares its ranges with many others, which spreads the load when it fails.
+    /// A pseudo-random key that breaks ties when ranges are assigned to or taken from a member. The key differs between
+    /// members, so each member has ranges in common with many others, which spreads the load when a member fails.
     fn tie_breaker(&self, range: usize, member: usize) -> Reverse<u64> {
         let seed = self.ids[member].0 ^ (range as u64).rotate_left(48);
         Reverse(Random::new(seed).next())

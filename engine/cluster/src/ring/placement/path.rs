@@ -9,7 +9,7 @@ use hashbrown::{HashMap, HashSet};
 
 type Hasher = foldhash::fast::FixedState;
 
-/// A vertex of the residual graph. Reaching it leaves it with one unit of excess flow.
+/// A vertex of the residual graph. The vertex at the end of a partial path has one unit of excess flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Vertex {
     /// A range, before a zone is chosen.

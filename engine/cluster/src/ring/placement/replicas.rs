@@ -128,9 +128,9 @@ impl<'a> Plan<'a> {
 
     /// Drops each member's replicas beyond its share.
     ///
-    /// A member that also leads too many ranges drops some of those, so that the new holder can take over leadership too;
-    /// otherwise it keeps the ranges that it leads. Within each group it drops the ranges with the most remaining replicas,
-    /// so that no range needs several new replicas at once.
+    /// A member that also leads too many ranges drops some of the ranges that it leads, so that the new holder can take
+    /// over leadership too. Any other member prefers to keep those ranges. Within each group (led or not), the ranges with
+    /// the most remaining replicas are dropped first, so that no range needs several new replicas at once.
     fn drop_member_surplus(&mut self) {
         for member in 0..self.eligible.len() {
             let share = self.shares.members[member];

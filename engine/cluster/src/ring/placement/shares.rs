@@ -52,7 +52,7 @@ pub(super) fn apportion(total: usize, ideals: &[IdealShare]) -> Vec<usize> {
 struct Weights<'a> {
     all: &'a [u32],
     holds_every_range: Vec<bool>,
-    /// The replicas per range that the members which are not full share, and their total weight (never 0).
+    /// The number of replicas per range left for the members that are not full, and those members' total weight (never 0).
     rest_replicas: u128,
     rest_weight: u128,
 }
@@ -137,8 +137,8 @@ pub(super) fn replica_shares(
     }
 }
 
-/// Returns the ideal number of ranges that each member leads: by weight if it has a replica of every range, and otherwise
-/// in proportion to its replicas.
+/// Returns the ideal number of ranges that each member leads: in proportion to its weight if the member has a replica of
+/// every range, and otherwise in proportion to its number of replicas.
 pub(super) fn leader_shares(
     eligible: &EligibleMembers,
     rows: &[Vec<usize>],

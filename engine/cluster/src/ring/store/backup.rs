@@ -32,7 +32,7 @@ pub struct BackupItem {
     pub deadline_ms: u64,
 }
 
-/// A range's keys at one index. They are pinned, and so protected from compaction, until this is dropped.
+/// A range's keys at one log index. The keys are pinned, and so protected from compaction, until the backup is dropped.
 pub struct RangeBackup<S: Storage, R: Runtime> {
     store: RangeStore<S, R>,
     range: RangeId,
@@ -150,8 +150,8 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         Some(self.items.resume_key()?.slice(size_of::<u16>()..))
     }
 
-    /// Returns a reader of the same state that starts at a [boundary](Self::boundary), for the items of another file. An
-    /// empty boundary is the start of the range.
+    /// Returns a reader of the same state that starts at a [boundary](Self::boundary), so that the items from there on can
+    /// be written to another file. An empty boundary is the start of the range.
     #[must_use]
     pub fn starting_at(&self, boundary: &[u8]) -> Self {
         let pin = self.items.walk.pin().clone();
@@ -174,7 +174,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
     /// As [`Self::next_rdb`], but returns keys and values, for programs that support only strings in database 0.
     ///
     /// # Errors
-    /// `Invalid` at any other key, and the errors of [`Self::next_rdb`].
+    /// `Invalid` on reaching a key of another type or database, and the errors of [`Self::next_rdb`].
     pub async fn next(&mut self, mut bytes: usize) -> Result<Vec<BackupItem>> {
         let mut part = Vec::new();
         while (bytes > 0 || part.is_empty())

@@ -11,7 +11,7 @@ use super::{Overlay, RangeStore};
 
 /// The memory limit of a page of replies. It includes the records that were read, because replies share their buffers.
 const MAX_PAGE_BYTES: u64 = 2 << 20;
-/// The time limit of a page, so that the node that requested it does not time out.
+/// The time limit for producing a page, so that the requesting node does not time out.
 const MAX_PAGE_TIME: Duration = Duration::from_millis(5);
 
 /// Replaces the usual quota error, which states that nothing was written.

@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         (id, number): (u64, u64),
         part: &IngestPart,
     ) -> Result<Option<u64>> {
-        // The ingest is removed from the map while it is written, so only one part is stored at a time.
+        // The `Ingest` is taken out of the map while a part is written, so only one part is stored at a time.
         let mut ingest = match self.take_ingest(range, id) {
             Some(ingest) => ingest,
             None if number > 0 => return Ok(Some(0)),
@@ -59,7 +59,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let next = ingest.next_part();
         self.inner.incoming.lock().insert(range, ingest);
         if matches!(&stored, Err(error) if error.kind() == ErrorKind::Full) {
-            // The leader stops sending a snapshot to a read-only replica, and its parts may be what keeps the disk full.
+            // Discard the stored parts: they may be what keeps the disk full, and the leader stops sending a snapshot to a
+            // read-only replica.
             self.try_discard_parts(range).await?;
         }
         stored.map(|()| next)
@@ -126,7 +127,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let replaced = self.ranges().replace_range(replacement, &ingest).await;
         if replaced.is_err() {
-            // The installation is retried once there may be free space.
+            // Keep the parts, so that the installation can be retried when space may have been freed.
             self.inner.incoming.lock().insert(range, ingest);
         }
         replaced

@@ -1,5 +1,5 @@
 //! Advisory locks on the source keys of a command, such as SUNIONSTORE, whose large result is computed in the background.
-//! Writes to those keys wait, and all others continue.
+//! Writes to the locked keys wait, while writes to other keys continue.
 //!
 //! Key locks ensure progress, not correctness. If a write bypasses one, the command detects that its sources have changed,
 //! and computes the result again.

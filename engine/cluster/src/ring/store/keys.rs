@@ -79,8 +79,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.commands().keys()
     }
 
-    /// Visits the live keys that begin with `prefix` and follow `after`, in order and with their types. If that exhausts the
-    /// budget, returns the last key that was examined.
+    /// Visits the live keys that begin with `prefix` and follow `after`, in order and with their types. If the budget runs
+    /// out, returns the last key that was examined.
     ///
     /// # Errors
     /// Storage errors.
@@ -131,8 +131,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         keys_in_order(keys, namespaces(ranges, database), quota, &snapshot).await
     }
 
-    /// Returns the live key at `rank`, counting through the ranges in order, or the last key if there are fewer. Each range
-    /// is paired with its current time.
+    /// Returns the live key at `rank`, counting through the ranges in order, or the last key if `rank` is past the end.
+    /// Each range is paired with its current time.
     ///
     /// # Errors
     /// Storage errors.

@@ -38,7 +38,7 @@ type AppendFuture = Pin<Box<dyn Task<Result<()>>>>;
 pub(super) struct LostWrites {
     /// Held while a caller waits for the file.
     lock: FifoLock,
-    /// Present from a stall until the background task has written all lines.
+    /// The queued lines. `Some` from the start of a stall until the background task has written all lines.
     backlog: Mutex<Option<Backlog>>,
 }
 
@@ -101,8 +101,8 @@ impl LostWrites {
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Writes entries to the lost-writes file, and syncs it. `last_common` is the last entry that is not lost. Returns
-    /// after the stall timeout at the latest, in which case the entries are written in the background.
+    /// Writes entries to the lost-writes file, and syncs it. `last_common` is the last entry that is not lost. If the stall
+    /// timeout expires first, the call returns and the entries are written in the background.
     ///
     /// # Errors
     /// Storage errors, after which the caller must not discard the entries.
@@ -184,7 +184,7 @@ async fn append(storage: &impl Storage, mut lines: String) -> Result<()> {
     }
 }
 
-/// Writes a new file, and replaces the old one with it once it is durable.
+/// Writes a new file and, once the new file is durable, renames it over the old one.
 async fn create(storage: &impl Storage, bytes: &[u8]) -> Result<()> {
     let draft = temp_file_for(LOST_WRITES_FILE);
     append_and_sync(storage.create(draft.clone()).await?, bytes).await?;

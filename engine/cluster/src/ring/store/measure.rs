@@ -11,7 +11,7 @@ use super::RangeStore;
 const RECORDS_PER_YIELD: u64 = 1024;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Measures a range, unless it is being replaced. Only one task at a time may do so.
+    /// Measures a range's data size, unless the range is being replaced. Only one task at a time may call this.
     ///
     /// # Errors
     /// Storage errors.

@@ -1,4 +1,4 @@
-//! Reads the cluster's members from a manifest without opening the store, which may be impossible to open.
+//! Reads the cluster's members directly from a manifest, so that this works even if the store cannot be opened.
 
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Configuration;

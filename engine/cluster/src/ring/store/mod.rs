@@ -1,8 +1,8 @@
-//! Many ranges in one store, which keeps the entries, the applied state and the hard state of their replicas.
+//! The store that all ranges of a node share. It holds the entries, applied state and hard state of their replicas.
 //!
-//! The ranges share one WAL and one LSM tree. A record is appended immediately, is safe once it is durable, and takes
-//! effect when the range's replica declares it committed; the store never decides that. Opening the store returns
-//! everything that was durable, and marks the ranges that may have lost records.
+//! The ranges share one WAL and one LSM tree. A record is appended immediately, survives a crash once it is durable, and
+//! takes effect when the range's replica declares it committed; the store itself never commits a record. Opening the store
+//! returns everything that was durable, and marks the ranges that may have lost records.
 //!
 //! A WAL that fails or runs out of space is repaired online. Pending records keep their order and become durable after the
 //! repair, and until then [`RangeStore::transient_error`] signals that no more work should be submitted. Operations that
@@ -103,8 +103,8 @@ struct Inner<S: Storage, R: Runtime> {
     /// The collection size limits that are recorded in new entries.
     limits: Mutex<Limits>,
     read_ahead: prepare::ReadAhead,
-    /// The number of times that any range's expiry clock was set back. Incremented before the entry that does so is
-    /// applied.
+    /// The number of times that any range's expiry clock was set back. Incremented before applying the entry that sets the
+    /// clock back.
     backward_clock_steps: AtomicU64,
     /// The maximum WAL bytes by which a follower may lag and still catch up from the log.
     wal_retention: AtomicU64,
@@ -274,7 +274,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let ranges = self.ranges();
         let admitted = std::pin::pin!(ranges.admit(bytes));
         match self.cancel_if_unwritable(admitted).await.flatten() {
-            // A full store that still accepts deletes checks each write when it is appended instead.
+            // A full store may still accept deletes, so each write is checked when it is appended rather than here.
             Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
             admitted => admitted,
         }
@@ -293,8 +293,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.apply_with_reads(range, entries, &[]).await
     }
 
-    /// As [`Self::apply`], and starts each pipelined read in `reads` right after the entry that it follows. `reads` must be
-    /// sorted by entry index.
+    /// As [`Self::apply`], and starts each piggybacked read in `reads` right after the entry that it follows. `reads` must
+    /// be sorted by entry index.
     pub(crate) async fn apply_with_reads(
         &self,
         range: RangeId,
@@ -321,7 +321,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 if is_clock_step(first) {
                     self.inner.backward_clock_steps.fetch_add(1, SeqCst);
                 }
-                // A backward clock step starts a new batch, so that it is counted only once all earlier entries are visible.
+                // A backward clock step starts a new batch, so that `backward_clock_steps` is incremented only once all
+                // earlier entries are visible.
                 let is_replay = self.is_replayed(range, first);
                 let joins_batch = |next: &&Arc<Entry>| {
                     !is_clock_step(next) && (!is_replay || self.is_replayed(range, next))
@@ -464,7 +465,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .ok_or_else(|| invalid_error(format!("this node has no replica of range {range}")))
     }
 
-    /// Closes the store cleanly, after which even a power loss loses nothing.
+    /// Closes the store cleanly. A power loss after that loses no data.
     ///
     /// # Errors
     /// As [`Db::close`].

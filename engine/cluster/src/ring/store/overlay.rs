@@ -52,8 +52,8 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         .await
     }
 
-    /// As [`Self::run`], for reads that block no write. Also runs the incremental scans that they request to find the
-    /// non-expiring fields of large hashes.
+    /// As [`Self::run`], for reads that do not block writes. Also runs the incremental scans that those reads request to
+    /// find the non-expiring fields of large hashes.
     pub(super) async fn run_with_searches<T>(
         &mut self,
         scope: &Scope,
@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         self.store.ranges().to_owned_pin(&self.scoped_pin)
     }
 
-    /// Connects the paged parts of a reply to this state, which they pin until they are dropped.
+    /// Attaches the paged parts of a reply to this state. The parts pin the state until they are dropped.
     #[inline]
     pub(crate) fn attach(&self, reply: &mut Reply, pagers: Vec<Pager>) {
         if pagers.is_empty() {

@@ -13,7 +13,7 @@ use trilith_store::db::Pin;
 use trilith_store::ranges::Records;
 use trilith_store::{Result, Runtime, Storage};
 
-/// A pipelined read, with the id of the log entry of the write that it follows.
+/// A piggybacked read, with the log id of the write that it follows.
 pub type PositionedRead<S, R> = (LogId, Arc<PiggybackedRead<S, R>>);
 
 /// A read in a pipeline that runs when the write before it is applied.
@@ -40,7 +40,7 @@ impl<S: Storage, R: Runtime> PiggybackedRead<S, R> {
     }
 }
 
-/// Returns the first of `pending` if it follows `entry`. Drops the reads whose entries were overwritten.
+/// Returns the first read in `pending` if that read follows `entry`. Drops the reads whose entries were overwritten.
 fn next_read<'a, S: Storage, R: Runtime>(
     pending: &mut &'a [PositionedRead<S, R>],
     entry: &Entry,
@@ -57,8 +57,8 @@ fn next_read<'a, S: Storage, R: Runtime>(
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Runs the reads that follow `entry` on the state after it, and removes them from `pending`. Returns whether one
-    /// remains that must finish later, on [a pinned state](Self::pin_piggybacked).
+    /// Runs the reads that follow `entry` on the state after that entry, and removes them from `pending`. Returns whether
+    /// any such read remains and must finish later, on [a pinned state](Self::pin_piggybacked).
     pub(super) fn run_piggybacked(
         &self,
         pending: &mut &[PositionedRead<S, R>],
@@ -78,7 +78,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         false
     }
 
-    /// Pins the state for the remaining reads that follow `entry`, the range's last applied entry, and removes them.
+    /// Pins the state for the remaining reads that follow `entry`, the range's last applied entry, and removes those reads
+    /// from `pending`.
     pub(super) fn pin_piggybacked(&self, pending: &mut &[PositionedRead<S, R>], entry: &Entry) {
         while let Some(read) = next_read(pending, entry) {
             *read.progress.lock() = Some(Progress::Pinned(self.ranges().pin(), entry.time_ms));
@@ -86,7 +87,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
     }
 
-    /// Returns the reply to a pipelined read, or `None` if the write before it has not been applied on this node.
+    /// Returns the reply to a piggybacked read, or `None` if the write before it has not been applied on this node.
     pub(crate) async fn finish_piggybacked(
         &self,
         read: &PiggybackedRead<S, R>,

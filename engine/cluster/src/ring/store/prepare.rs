@@ -24,10 +24,10 @@ const READ_AHEAD_COMMANDS: usize = 1_000;
 /// The maximum number of a batch's commands that read from disk concurrently.
 const MAX_CONCURRENT_LOADS: usize = 8;
 
-/// Prefetching more keys would evict the first records from the CPU cache.
+/// The maximum number of keys to prefetch. Prefetching more would evict the first records from the CPU cache.
 const MAX_PREFETCHED_KEYS: usize = 1024;
 
-/// Decides when to read ahead. Doing so runs a command twice, so it is enabled only while commands need disk reads.
+/// Decides when to read ahead. Read-ahead runs a command twice, so it is enabled only while commands need disk reads.
 #[derive(Default)]
 pub(super) struct ReadAhead {
     /// The number of disk reads during apply, as of the last check.
@@ -64,8 +64,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
     }
 
-    /// Fails if an entry is too large for the log or, unless a memory quota is enforced when it is applied, for the memory
-    /// budget.
+    /// Checks that an entry fits in the log and in the memory budget. The budget is not checked if a memory quota is
+    /// enforced when the entry is applied.
     ///
     /// # Errors
     /// `Invalid` if the entry is too large.
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
         let hash_of = |(database, key)| prefetch_hash(mode.namespace_of(database, key), key);
-        // Skip long keys before computing their slots: they may be any argument, such as a script.
+        // Skip long keys before computing their slots: a supposed key may be any argument, such as a script.
         let keys = keys.filter(|(_, key)| key.len() <= MAX_PREFETCHED_KEY_BYTES);
         for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
             hashes[len] = hash;
@@ -146,7 +146,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Loads the records that `commands` (each with its timestamp and random seed) will read when they are applied. Entries
-    /// are applied serially, so a disk read there would delay all later ones. Returns the first error.
+    /// are applied serially, so a disk read during apply would delay all later entries. Returns the first error.
     pub(crate) async fn read_ahead(&self, commands: &[(&Command, u64, u64)]) -> Result<()> {
         let mut outcome = Ok(());
         for commands in commands.chunks(MAX_CONCURRENT_LOADS) {
@@ -170,7 +170,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         outcome
     }
 
-    /// Reads ahead for committed entries. Errors are ignored: each recurs when its entry is applied, after the earlier ones.
+    /// Reads ahead for committed entries. Errors are ignored here: an error recurs when its entry is applied, by which time
+    /// the earlier entries have been applied.
     pub(super) async fn read_ahead_for_entries(&self, entries: &[Arc<Entry>]) {
         let decode =
             |entry: &Arc<Entry>| Some((command_in(entry.payload())?, entry.time_ms, entry.seed));
@@ -211,7 +212,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .await
     }
 
-    /// Runs `work` and discards its effects. Extends read-ahead if it needed a disk read.
+    /// Runs `work` and discards its effects. Keeps read-ahead enabled for longer if `work` needed a disk read.
     async fn dry_run_with(
         &self,
         scope: &Scope,

@@ -19,7 +19,8 @@ use trilith_store::{Result, Runtime, Storage};
 pub struct ReadResult {
     /// The reply as of the last applied entry's timestamp.
     pub reply: Reply,
-    /// The reply as of the range's expiry clock, if that is later than the last applied entry and affects the reply.
+    /// The reply as of the range's expiry clock, if the clock is past the last applied entry's timestamp and the difference
+    /// affects the reply.
     pub reply_at_clock: Option<Reply>,
     /// Whether a key has expired since the last applied entry's timestamp. A strong read then waits for a later entry.
     pub has_unlogged_expiry: bool,
@@ -125,7 +126,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let backward_clock_steps = self.inner.backward_clock_steps.load(SeqCst);
         let applied = self.ranges().status(range).ok()?.applied;
-        // A backward step changes the clock when its entry is appended, but `applied.time_ms` only when it is applied.
+        // A backward clock step changes `clock` when its entry is appended, but `applied.time_ms` only on apply.
         let now_ms = || clock().max(applied.time_ms);
         let (namespace, mut value) = (self.mode().namespace_of(database, key), Vec::new());
         let is_found = self.get_cached(namespace, key, now_ms, &mut value)?;
@@ -149,7 +150,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         try_read_inline(command, self.overlay().records(), scope)
     }
 
-    /// Whether a command that [may read a lot](Command::may_read_whole_value) is known to read little in the current state.
+    /// Whether a command that [may read a whole value](Command::may_read_whole_value) is known to read little data in the
+    /// current state.
     pub(crate) fn is_small_read(&self, command: &Command, now_ms: u64) -> bool {
         let (overlay, database) = (self.overlay(), command.split_database().0);
         let max_bytes = self.limits().increment_bytes();
@@ -168,7 +170,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             params: self.apply_params(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
-        // Do not try DIGEST: one whole string always fits the quota, so the trial would read all of it and succeed.
+        // No trial run for DIGEST: one whole string always fits the quota, so the trial would read all of it and succeed.
         let is_digest =
             matches!(command.split_database().1, Command::Call(call) if call.name() == "digest");
         command.keys().all(is_small)

@@ -91,7 +91,8 @@ fn has_no_members(replica: &RecoveredReplica) -> bool {
 /// The first entry of a range that is recreated at `wall_ms`. It is later than any entry of the lost replicas.
 pub fn recreation_log_id(wall_ms: u64) -> LogId {
     LogId {
-        // Ordinary terms are small counters, so this one is higher. A range that is lost again gets a higher one still.
+        // Ordinary terms are small counters, so a timestamp exceeds them. If the range is lost again, the next timestamp is
+        // higher still.
         term: wall_ms,
         index: 1,
     }

@@ -61,7 +61,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.inner.replay.is_replaying.load(Relaxed)
     }
 
-    /// Records range 0's commit index from a leader, or 0 once this node has led it. Only the first call has an effect.
+    /// Records range 0's commit index as received from a leader, or 0 if this node becomes the leader. Only the first call
+    /// has an effect.
     pub(crate) fn record_initial_commit(&self, index: Index) {
         self.inner.replay.initial_commit_index.get_or_init(|| index);
     }

@@ -8,7 +8,7 @@ use crate::ring::ids::RangeId;
 use trilith_store::ranges::{LogRead, LoggedEntries};
 use trilith_store::{Runtime, Storage};
 
-/// Scanning this many bytes of the log costs about as much as one byte of a snapshot.
+/// Scanning this many bytes of the WAL costs about as much as sending one byte of a snapshot.
 const LOG_BYTES_PER_TABLE_BYTE: u64 = 8;
 /// The number of WAL bytes that are always scanned in preference to sending a snapshot.
 const MIN_SCAN_BYTES: u64 = 1 << 20;
@@ -16,7 +16,7 @@ const MIN_SCAN_BYTES: u64 = 1 << 20;
 const SNAPSHOT_HEADROOM: u64 = 2;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Retains up to `max_bytes` of WAL, if that much is useful, and more while a snapshot needs it.
+    /// Retains as much WAL as is worth scanning, up to `max_bytes`. The limit is raised while a snapshot is being sent.
     pub(crate) fn retain_log(&self, max_bytes: u64, has_snapshot: bool) {
         self.inner.wal_retention.store(max_bytes, Relaxed);
         let ranges = self.ranges();
@@ -28,7 +28,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         });
     }
 
-    /// The length of WAL that is worth scanning for one range. The ranges share it, so each scans the others' entries too.
+    /// The number of WAL bytes worth scanning for one range. The ranges share the WAL, so a scan for one range also reads
+    /// the other ranges' entries.
     fn max_scan_bytes(&self) -> u64 {
         let ranges = self.ranges();
         let segment_bytes = ranges.context().options().segment_bytes;
@@ -37,7 +38,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         useful.min(self.inner.wal_retention.load(Relaxed))
     }
 
-    /// Reads a follower's next entries from the log. `None` if it needs a snapshot.
+    /// Reads a follower's next entries from the WAL. Returns `None` if the follower needs a snapshot.
     pub(crate) async fn read_log(
         &self,
         range: RangeId,

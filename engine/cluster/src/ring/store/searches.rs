@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let _guard = recent.lock.acquire().await;
         recent.prepare(&mut search);
         loop {
-            // Each step uses fresh lookups, so that the records that it loaded are released.
+            // Each step uses a new reader, so that the records loaded by the previous step are released.
             let mut lookups = self.ranges().reader(pin.seq());
             if let Some(result) = lookups.run(|chunks| search.step(chunks)).await? {
                 recent.record(&result);

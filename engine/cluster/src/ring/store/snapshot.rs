@@ -150,7 +150,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 .then(|| Bytes::copy_from_slice(&key[RANGE_PREFIX_BYTES..]));
             let key_hash = xxh3_64_with_seed(key, key_len);
             let value_hash = xxh3_64_with_seed(value, value_len);
-            // For plain bytes, the checksum matches that of older nodes without value types.
+            // The type bits are 0 for plain bytes, so the checksum matches that of older nodes, which have no value types.
             let type_bits = u64::from(scan.value_type().number()) << 56;
             let deadline_ms = scan.deadline_ms();
             if deadline_ms == 0 || deadline_ms > snapshot.time_ms {

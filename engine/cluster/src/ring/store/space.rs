@@ -19,7 +19,7 @@ pub(super) struct SpaceWaiters {
     error: Option<Error>,
 }
 
-/// Counts an operation as waiting until it is dropped.
+/// Counts an operation as waiting until the guard is dropped.
 struct WaitGuard<'a>(&'a Mutex<SpaceWaiters>);
 
 impl<'a> WaitGuard<'a> {
@@ -46,8 +46,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         (self.ranges().write_error()).or_else(|| self.inner.space_waiters.lock().error.clone())
     }
 
-    /// Awaits `work`, but cancels it if it is pending while entries cannot be logged or applied, which may last as long as
-    /// the disk is full.
+    /// Awaits `work`, but cancels it if the store cannot log or apply entries while `work` is pending. That condition may
+    /// last as long as the disk is full.
     ///
     /// # Errors
     /// The error that makes the store unwritable.

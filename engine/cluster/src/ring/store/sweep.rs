@@ -110,7 +110,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((payloads, next_ms.into_iter().min()))
     }
 
-    /// Returns a batch of hashes with expired fields, and the time of the next check. One log entry may not remove all of
+    /// Returns a batch of hashes with expired fields, and the time of the next check. One log entry might not remove all of
     /// their expired fields, so the cursor stays at the first hash.
     async fn hashes_with_expired_fields(
         &self,
@@ -217,7 +217,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(chunk.as_deref().and_then(BuildProgress::decode))
     }
 
-    /// Returns payloads that each free a bounded part of the subtrees that bulk removals have detached from one key.
+    /// Returns payloads that free the subtrees detached by bulk removals. Each payload frees a bounded amount for one key.
     async fn prune_payloads(&self, range: u16) -> Result<Vec<Bytes>> {
         let (first, end) = pruning_marker_bounds(range);
         let (mut markers, mut payloads) = (self.scan(Range::between(&first, &end))?, Vec::new());

@@ -1,8 +1,8 @@
 //! Chooses keys to evict.
 //!
 //! An LSM tree cannot pick a random key cheaply, so a cursor (the hand of the CLOCK algorithm) cycles through the keys in
-//! stored order, or through the deadline index. Under a random policy it samples the keys that it visits. Under LRU and LFU
-//! it selects those whose rank (recency or frequency) would have been in the lowest eighth of the previous pass.
+//! stored order, or through the deadline index. Under a random policy the cursor samples the keys that it visits. Under LRU
+//! and LFU it selects keys whose rank (recency or frequency) would have been in the lowest eighth of the previous pass.
 //! Neighbouring keys often have similar access patterns, so comparing a key with its neighbours would not work.
 
 use bytes::Bytes;
@@ -101,7 +101,7 @@ impl ClockHand {
         let rank = if self.uses_ranks { rank() } else { 0 };
         let is_victim = self.random_score(rank) <= self.cutoff;
         if !is_victim && self.uses_ranks {
-            // Use new tie-break bits, as the next pass will: the keys that survived a tie all had high ones.
+            // Draw new tie-break bits, as the next pass will: keys that survived a tie are biased towards high bits.
             let score = self.random_score(rank);
             self.unselected.offer(score, &mut self.rng);
         }
@@ -169,7 +169,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         from_ms: u64,
         count: usize,
     ) -> Result<Vec<Victim>> {
-        // At least one namespace's deadline index has not been scanned beyond `horizon_ms`.
+        // `horizon_ms` is the earliest deadline at which a namespace's scan was cut short. Later victims are dropped,
+        // because that namespace may have keys with earlier deadlines than theirs.
         let (mut victims, mut horizon_ms) = (Vec::new(), u64::MAX);
         let per_home = (2 * count / namespaces.len().max(1) + 8).min(count);
         for &namespace in namespaces {

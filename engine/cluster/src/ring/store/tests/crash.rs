@@ -12,8 +12,8 @@ const A: RangeId = 10;
 const B: RangeId = 11;
 const C: RangeId = 12;
 
-/// A summary of a range's persistent state. After a crash, it must equal one of the workload's states from the last that
-/// was acknowledged to the last that was started.
+/// A summary of a range's persistent state. The recovered state must be one of the workload's states, no older than the
+/// last acknowledged state and no newer than the last started one.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct RangeState {
     /// `None` until the replica is created, and `Some(true)` once it is destroyed.
@@ -279,7 +279,7 @@ fn check(storage: &FaultyStorage, sync: Sync, history: &History, loses_power: bo
     }
     let counted = process.store.dbsize();
     let keys = |range| process.keys(range, NOW_MS);
-    // B's snapshot contains A's keys, which only a scan finds there.
+    // B's snapshot contains A's keys, which a scan of B finds but a lookup by key does not.
     let scanned = [A, B, C].map(|range| keys(range).len());
     assert_eq!(counted as usize, scanned.iter().sum::<usize>());
     process.assert_intact();

@@ -173,7 +173,7 @@ fn a_failure_of_any_operation_loses_nothing_that_was_acknowledged() {
     }
 }
 
-/// If each writer applied only its own entries, no apply batch would span connections.
+/// An apply batch can span connections only if a writer also applies other writers' entries.
 #[test]
 fn the_first_writer_applies_all_entries_of_its_group_commit() {
     let process = Process::bootstrap(&RANGES, &single_voter());

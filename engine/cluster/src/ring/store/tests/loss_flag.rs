@@ -53,7 +53,7 @@ fn setting_and_clearing_the_loss_flag_both_survive_restarts() {
     let process = process.kill();
     assert!(!is_lossy(&process));
     assert_eq!(process.range(5).state, state(4, None));
-    // Another power loss sets the data-loss flag again, overriding the record that cleared it.
+    // Another power loss marks the replica as lossy again, overriding the record that cleared the flag.
     assert!(is_lossy(&process.restart(CrashMode::PowerLoss)));
 }
 

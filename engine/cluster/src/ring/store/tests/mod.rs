@@ -64,7 +64,7 @@ fn options(sync: Sync) -> Options {
     }
 }
 
-/// Options with a small memory budget, for tests that open a store at every crash point: opening zeroes all of it.
+/// Options with a small memory budget, for tests that open a store at every crash point: each open zeroes that memory.
 fn crash_options(sync: Sync) -> Options {
     Options {
         memory_bytes: 1 << 20,

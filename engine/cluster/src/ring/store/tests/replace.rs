@@ -108,7 +108,7 @@ fn an_install_replaces_data_log_and_hard_state() {
     for max_bytes in [500, 5000, 1 << 20] {
         let (last_id, parts) = snapshot_parts(&snapshot_source, 8, max_bytes);
         let target = Process::with_ranges(&[8, 9]);
-        // Keys that the snapshot does not have, in tables, in memory, and logged only.
+        // Write keys that the snapshot lacks: some flushed to SSTables, some in memory, and some only logged.
         for index in 100..130 {
             let entries = [command(1, index - 99, &set(8, index, b"old"))];
             target.commit(8, &entries);

@@ -97,7 +97,7 @@ impl History {
                     assert!(self.states.contains(&state), "{object} cut at {len}");
                 }
             }
-            // The file before it becomes the newest.
+            // Drop this file from the manifest, so that the preceding file becomes the newest.
             let mut shorter = manifest.clone();
             shorter.incrementals.retain(|other| other.seq < file.seq);
             storage.tamper(&names::manifest(), |bytes| *bytes = shorter.encode());

@@ -1,4 +1,4 @@
-//! Archive files that cannot be written or read. The store continues, reports the error, and rewrites them when it can.
+//! Archive files that cannot be written or read. The store continues, reports the error, and later rewrites the files.
 
 use super::*;
 use trilith_redis::archive::aof::{AnnotationKind, File, Item, Kind, Manifest, Reader, names};

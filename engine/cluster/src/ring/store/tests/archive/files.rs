@@ -60,7 +60,7 @@ fn read_files(storage: &FaultyStorage, may_be_torn: bool) -> AofContents {
     contents
 }
 
-/// Reads the keys of `read_dump_rdb.rdb`.
+/// Reads the keys of `dump.rdb`.
 pub fn read_dump_rdb(storage: &FaultyStorage) -> Model {
     snapshot(storage, &Object::Archive("dump.rdb".into()))
 }

@@ -15,7 +15,7 @@ pub(super) fn parse_command(nth: usize, database: u8, line: &str) -> Command {
     }
 }
 
-/// The expected keyspace of each range. They are separate because an entry that clears a database affects only its range.
+/// The expected keyspace of each range, kept separately because an entry that clears a database affects only its range.
 #[derive(Default)]
 struct ExpectedKeyspaces([MemoryKeyspace; 3]);
 
@@ -41,7 +41,7 @@ impl Sink for LoadedKeyspace {
 }
 
 impl ExpectedKeyspaces {
-    /// Runs a push or, occasionally, clears one or all databases, by itself or between the pushes of a transaction.
+    /// Runs an RPUSH or, occasionally, a FLUSHDB or FLUSHALL, which may be between the RPUSHes of a transaction.
     fn write(&mut self, store: &mut ArchivedStore, rng: &mut Random) {
         let nth = rng.index(3);
         let text = format!("RPUSH KEY {:0>300}", store.last_index[nth]);

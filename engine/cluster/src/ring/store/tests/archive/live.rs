@@ -241,7 +241,7 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
 fn a_rewrite_runs_concurrently_with_writes() {
     let mut store = ArchivedStore::new();
     store.set_many(900, &[1; 200]);
-    // Delay every operation, so that they overlap. Creating the files is slow under any schedule.
+    // Delay every operation, so that operations overlap. Creating the files is slow under any schedule.
     let (polls, seed) = (200..=200, 0);
     let plan = Plan::slow(7, 4).always(When::kind(OpKind::Create), Fault::Delay { polls, seed });
     store.set_plan(plan);

@@ -16,7 +16,7 @@ fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
     let saves = store.stats().rdb.saves.successes;
     assert_eq!(saves, 1, "the interval had already elapsed");
     store.set(0, 1, b"w");
-    // Each store shortens the interval by up to a quarter, so that they do not all save at once.
+    // Each store shortens the interval by up to a quarter, so that stores do not all save at once.
     store.sleep(Duration::from_secs(220));
     assert_eq!(store.stats().rdb.saves.successes, 1);
     store.sleep(Duration::from_secs(85));
