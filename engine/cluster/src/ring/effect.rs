@@ -30,7 +30,7 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
-/// The log position and time at which a range's expiry clock is frozen until it is set back (rule 11).
+/// The log position and time at which a range's clock is paused until it steps back (rule 11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockPause {
     /// The last entry of the log, which has been applied.
@@ -103,7 +103,7 @@ pub enum Input {
     },
     /// The WAL or the store has failed: this replica will persist and apply nothing more.
     Failed,
-    /// The store has stopped (`true`) or resumed accepting writes. Pending records become durable, in order, once it
+    /// The store has stopped (`true`) or resumed accepting writes. Pending records become durable, in order, once the store
     /// resumes.
     ReadOnly(bool),
     /// The store was restored from an older copy, so this replica may have lost entries and votes (rule 18).
@@ -119,14 +119,13 @@ pub enum Input {
         /// The monotonic time from which the writes are rejected (rule 17).
         deadline_ms: u64,
     },
-    /// Pauses write admission until `CommitExclusive` or `ResumeWrites`, so that a script can run on the latest state.
-    /// Replies with the last applied entry once the whole log is applied.
+    /// Pauses writes until `CommitExclusive` or `ResumeWrites`, so that a script can run on the latest state. Replies with
+    /// the last applied entry once the whole log is applied.
     PauseWrites {
         /// The request to reply to.
         request: RequestId,
     },
-    /// Appends the writes that were computed while write admission was paused, provided that it still is, and resumes
-    /// admission.
+    /// Appends the effects that were computed during a write pause, if that pause is still in force, and ends the pause.
     CommitExclusive {
         /// The request to reply to.
         request: RequestId,
@@ -137,7 +136,7 @@ pub enum Input {
         /// The monotonic time from which the write is rejected.
         deadline_ms: u64,
     },
-    /// Resumes write admission without appending anything.
+    /// Ends a write pause without appending anything.
     ResumeWrites,
     /// A client's read.
     Read {
@@ -152,7 +151,7 @@ pub enum Input {
         /// The request to reply to.
         request: RequestId,
     },
-    /// All keys that had expired when the expiry clock was frozen have been removed, so setting it back revives none.
+    /// Steps the range's paused clock back. The driver has removed all keys that had expired by then, so none reappears.
     StepClockBack(ClockPause),
     /// Entries have been applied.
     Applied {
@@ -178,8 +177,8 @@ pub enum Input {
         /// The successor; `None` selects the best voter.
         to: Option<NodeId>,
     },
-    /// Forces this replica to become the range's only member, at an operator's request. Entries that only others have are
-    /// lost.
+    /// Forces this replica to become the range's only member, at an operator's request. Entries that only other replicas
+    /// have are lost.
     Recover {
         /// The request to reply to.
         request: RequestId,
@@ -236,7 +235,7 @@ pub enum Input {
     },
 }
 
-/// A request to read entries from the WAL for a follower, because the leader has applied them and evicted them from memory.
+/// A request to read entries from the WAL for a follower, because the leader has applied and evicted them from memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRequest {
     /// The follower that needs the entries.
@@ -249,8 +248,8 @@ pub struct LogRequest {
     pub upto: Index,
     /// The approximate size limit of the read.
     pub max_bytes: usize,
-    /// Whether the entries follow a snapshot, and so must be read whatever the cost of the WAL scan. If not, the store may
-    /// decline because a snapshot is cheaper.
+    /// Whether the entries follow a snapshot, and so must be read whatever the cost of the WAL scan. If false, the store may
+    /// decline the read when a snapshot would be cheaper.
     pub ignores_scan_limit: bool,
 }
 
@@ -336,8 +335,8 @@ pub enum Effect {
     },
     /// Removes the stored snapshot parts.
     DiscardSnapshotParts,
-    /// Replaces the range's state with the stored parts, in one atomic commit with `head` and `state`, which leaves the
-    /// range's log empty. Completes with `SnapshotInstalled`.
+    /// Replaces the range's state with the stored parts and empties its log, in one atomic commit with `head` and `state`.
+    /// Completes with `SnapshotInstalled`.
     SnapshotInstall {
         /// The snapshot's metadata.
         head: SnapshotHeader,

@@ -75,14 +75,14 @@ impl Condition {
 pub struct HealthReport {
     /// Identifies the sender's current process.
     pub run: RunId,
-    /// The sender's monotonic clock, which other nodes use for the deadlines of the requests that they forward to it.
+    /// The sender's monotonic clock, in which other nodes express the deadlines of the requests that they forward.
     pub monotonic_ms: u64,
     /// The sender's condition.
     pub condition: Condition,
     /// The end of the sender's WAL.
     pub position: WalPosition,
-    /// The members that the sender receives messages from, each with the random token that identifies its process, or 0 if
-    /// that is unknown.
+    /// The members that the sender receives messages from, each with the random token of that member's process, or 0 if the
+    /// token is unknown.
     pub reaches: Vec<(NodeId, u64)>,
     /// The voters that are unreachable or no longer members, in the ranges that the sender leads.
     pub unavailable_voters: Vec<NodeId>,

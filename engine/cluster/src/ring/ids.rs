@@ -24,7 +24,7 @@ impl fmt::LowerHex for NodeId {
     }
 }
 
-/// A range's number on the ring, or [`META`].
+/// A data range's number, or [`META`].
 pub type RangeId = u32;
 
 /// The range that holds members, zones, placement and settings.

@@ -1,11 +1,11 @@
 //! Detects data directories that were copied or rolled back (rule 18).
 //!
-//! Each start of a node generates a random token and appends it to the directory's [`Lineage`]. A counter would not
-//! suffice, because a copy would have the same value. Every other member (a *witness*) keeps a [`LastSeenRun`] for the
-//! node, and checks every new process against it before accepting any of its packets.
+//! Each start of a node generates a random token and appends it to the directory's [`Lineage`]. A counter would not suffice,
+//! because a copy would have the same value. Every other member (a *witness*) keeps a [`LastSeenRun`] for the node, and
+//! checks each new process of the node against that record before accepting its packets.
 //!
-//! Hosts persist both next to the store, and exchange [`LineageClaim`]s and [`AdmissionVerdict`]s when they connect. All of these types are
-//! file or cluster bus formats.
+//! Hosts persist the lineage and the witness records next to the store, and exchange [`LineageClaim`]s and
+//! [`AdmissionVerdict`]s when they connect. All of these types are file or cluster bus formats.
 
 use serde::{Deserialize, Serialize};
 
@@ -36,10 +36,9 @@ pub struct WalPosition {
 pub struct Run {
     /// The process that started.
     pub id: RunId,
-    /// The end of the WAL at startup, so that later writes cannot mask a rollback.
+    /// The end of the WAL, recorded at startup so that later writes cannot mask a rollback.
     pub wal_end: u64,
-    /// Whether the node detected that unsynced writes may be lost, and marked its replicas as possibly missing entries
-    /// (rule 9).
+    /// Whether the node detected that unsynced writes may be lost, and marked its replicas as lossy (rule 9).
     pub lost_unsynced: bool,
 }
 
@@ -47,10 +46,10 @@ pub struct Run {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage(Vec<Run>);
 
-/// A member's record of a peer's most recent process.
+/// A witness's record of a peer's most recent process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastSeenRun {
-    /// The member's process.
+    /// The peer's process.
     pub run: RunId,
     /// The last WAL position that the process reported.
     pub position: WalPosition,
@@ -61,7 +60,7 @@ pub struct LastSeenRun {
 pub struct LineageClaim {
     /// The starts on the node's data directory. The last one is the current process.
     pub lineage: Lineage,
-    /// Whether this process has durably marked its replicas as missing entries, in response to [`AdmissionVerdict::RolledBack`].
+    /// Whether this process has durably marked its replicas as lossy, in response to [`AdmissionVerdict::RolledBack`].
     pub has_marked_replicas_lossy: bool,
 }
 
@@ -72,8 +71,8 @@ pub enum AdmissionVerdict {
     Admitted,
     /// The peer cannot decide yet, for example because the previous process may still be running.
     Undecided,
-    /// The process has the member's address, but lacks some of its writes. It is admitted once it has marked its replicas
-    /// as missing entries.
+    /// The process has the member's address, but lacks some of the member's writes. The process is admitted once it has
+    /// marked its replicas as lossy.
     RolledBack,
     /// The directory is a copy that lacks some of the member's writes. The member itself is at this other address.
     Copy(String),

@@ -1,7 +1,7 @@
 //! The membership of a range: voters, learners and joint configurations.
 //!
-//! A configuration is an entry in the range's own log, and takes effect as soon as it is appended. While the voters change
-//! it is joint: every decision needs a quorum of both the outgoing and the incoming side (Raft, section 6).
+//! A configuration is an entry in the range's own log, and takes effect as soon as it is appended. While the voters change,
+//! the configuration is joint: every decision needs a quorum of both the outgoing and the incoming side (Raft, section 6).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -76,8 +76,8 @@ impl From<&Configuration> for Content {
 }
 
 impl Configuration {
-    /// Creates the initial configuration of a range, with `nodes` as voters and the preferred leader first. Their number
-    /// may be below the quorum's N while the cluster is a single node.
+    /// Creates the initial configuration of a range, with `nodes` as voters and the preferred leader first. There may be
+    /// fewer than N voters while the cluster is a single node.
     pub fn initial(nodes: &[NodeId], quorum: Quorum) -> Self {
         let member = |&node| Member {
             node,
@@ -220,7 +220,7 @@ impl Configuration {
     }
 
     /// Returns the index up to which any future leader has every entry. If acknowledged writes survive a failover, this is
-    /// the commit index; otherwise more replicas must store the entries.
+    /// the commit index. If they do not, it takes more replicas than a commit does.
     pub fn failover_safe_index(&self, stored: impl Fn(Member) -> Index + Copy) -> Index {
         let side_value = |side: &Voters| {
             let required = side
@@ -263,7 +263,7 @@ impl Configuration {
         })
     }
 
-    /// Whether enough members follow this leader to rule out a newer one. `min_replicas` can raise the quorum.
+    /// Whether enough members follow this leader to rule out a newer leader. `min_replicas` can raise the quorum.
     pub fn has_leadership_confirmation_quorum(
         &self,
         min_replicas: u8,

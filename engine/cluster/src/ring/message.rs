@@ -21,14 +21,14 @@ pub struct Message {
     pub from: Member,
     /// The recipient. An earlier or later replica of the range on the same node ignores the message.
     pub to: Member,
-    /// The sender's term; in a pre-vote, the term that it would campaign in.
+    /// The sender's term; in a pre-vote, the term that the sender would campaign in.
     pub term: Term,
     /// The message's type and payload.
     pub body: Body,
 }
 
 impl Message {
-    /// Returns the response to a leader's append or snapshot part on behalf of a recipient that has been destroyed.
+    /// Returns the `Destroyed` response on behalf of a destroyed recipient, if this is a leader's append or snapshot part.
     pub fn response_if_destroyed(&self) -> Option<Self> {
         self.body.is_from_leader().then(|| Self {
             range: self.range,
@@ -97,7 +97,7 @@ pub enum Body {
     },
     /// Queries whether the sender, which has no contact with a leader, is still a member.
     Probe {
-        /// Whether a follower that could not decide has forwarded the probe to the leader.
+        /// Whether a follower forwarded the probe to the leader, because it could not determine the sender's membership.
         forwarded: bool,
     },
     /// The recipient is no longer a member: a committed configuration excludes it.
@@ -125,7 +125,7 @@ pub enum Body {
         /// The index at which the divergence was detected.
         at: Index,
     },
-    /// The time of the range's expiry clock, from the leader. Requires semantics version 4.
+    /// The time of the range's clock, as reported by the leader. Requires semantics version 4.
     Clock {
         /// Milliseconds since the Unix epoch.
         time_ms: u64,
@@ -144,7 +144,8 @@ pub enum Body {
         /// The commit index.
         upto: Index,
     },
-    /// Like `ReadIndexRequest`, from a replica that has lost no entries: the request itself confirms the leadership.
+    /// Like `ReadIndexRequest`, from a replica that is not lossy. The request also counts as the sender's confirmation of
+    /// the leader.
     ConfirmingIndexRequest {
         /// Identifies the request.
         token: u64,
@@ -184,8 +185,8 @@ pub struct Append {
     pub commit: Index,
     /// The leadership confirmation round that the response counts towards.
     pub round: u64,
-    /// For a follower that may have lost entries: its nonce, and the leader's last index when it first echoed that nonce.
-    /// The follower counts towards quorums again once it has stored the log up to that index (rule 9).
+    /// Set for a lossy follower: the follower's nonce, and the leader's last index when the nonce was first echoed. The
+    /// follower counts towards quorums again once it has stored the log up to that index (rule 9).
     pub nonce: Option<(u64, Index)>,
     /// The first entry of each recent term in the leader's log, oldest first.
     pub terms: Vec<LogId>,

@@ -1,7 +1,7 @@
 //! Packs the small payloads of consecutive entries into shared buffers.
 //!
-//! An entry is freed long after it was applied, when it is no longer in the CPU cache. A separate buffer and reference
-//! count per entry would cost two more cache misses when it is freed, and two when the next entry reuses that memory.
+//! An entry is freed long after it was applied, and has left the CPU cache by then. A separate buffer and reference count
+//! per entry would cost two more CPU cache misses when the entry is freed, and two when the next entry reuses that memory.
 
 use bytes::{Bytes, BytesMut};
 

@@ -19,7 +19,7 @@ pub enum Event {
     },
     /// A replica started a pre-vote.
     PreVote {
-        /// The term it would campaign in.
+        /// The term that the replica would campaign in.
         term: Term,
     },
     /// A replica started an election.
@@ -47,7 +47,7 @@ pub enum Event {
     },
     /// A leader stepped down.
     SteppedDown {
-        /// The term that it led.
+        /// The term in which the replica was the leader.
         term: Term,
         /// The reason for stepping down.
         #[serde(rename = "why")]
@@ -57,7 +57,7 @@ pub enum Event {
     Appended {
         /// The entry's term and index.
         at: LogId,
-        /// The client's request, at the leader.
+        /// The client request that proposed the entry; set only on the leader.
         request: Option<RequestId>,
     },
     /// An append is durable.

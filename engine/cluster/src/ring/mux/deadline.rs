@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One monotonic clock is assumed to run slower than another by at most 1/100.
+/// The bound on drift: one monotonic clock is assumed to run at most 1/100 slower than another.
 const MAX_DRIFT_DIVISOR: u64 = 100;
 
 /// The time from which a request must no longer be appended.

@@ -2,8 +2,8 @@
 //!
 //! A batch of writes is one request, which preserves its order. A request is retried only if it certainly had no effect.
 //! Each attempt has a unique id, so the leader can detect duplicates, and a response from before a restart matches nothing.
-//! Without a response, the local replica's log may reveal the outcome (`receipts`); otherwise the outcome is unknown, which
-//! is reported only once the leader can no longer append the request (rule 17).
+//! Without a response, the local replica's log may reveal the outcome (`receipts`). If the log does not, the outcome is
+//! reported as unknown, but only once the leader can no longer append the request (rule 17).
 
 use bytes::Bytes;
 
@@ -20,7 +20,7 @@ use trilith_store::sorted::{Queue, SortedMap};
 const FORWARD_TIMEOUT_MS: u64 = 5_000;
 /// The shorter timeout for when the target node is unreachable and the local log cannot reveal the outcome.
 const UNREACHABLE_TIMEOUT_MS: u64 = 2_000;
-/// The interval between status inquiries about a request without a response.
+/// The interval between status queries about a request without a response.
 const STATUS_QUERY_INTERVAL_MS: u64 = 1_000;
 /// The maximum number of nodes to which one request is forwarded in turn.
 const MAX_ATTEMPTS: usize = 6;
@@ -148,7 +148,7 @@ impl ReplicaMux {
     }
 
     /// Forwards a request to the leader, if known, or else to the range's nodes in the cluster map, each at most once.
-    /// Unreachable nodes are skipped, since the outcome could only be unknown.
+    /// Unreachable nodes are skipped, because a request sent there could only end with an unknown outcome.
     fn forward(
         &mut self,
         mut pending: OutboundRequest,
@@ -204,7 +204,7 @@ impl ReplicaMux {
     /// Starts to track a request, if a local replica's log can reveal its outcome.
     fn track(&self, range: RangeId) -> Option<RequestTracker> {
         let replica = self.replicas.get(&range)?;
-        // If acknowledged writes may be lost, so may a committed entry, and a replaced entry may still be committed.
+        // If the quorums allow lost writes, a committed entry may be lost, and an overwritten one may still be committed.
         let is_reliable = replica.configuration().writes_survive_failover();
         // A replica that is being removed does not learn of new terms.
         let announced_term = self.peers.leaders.get(&range).map_or(0, |&(term, _)| term);
@@ -325,7 +325,7 @@ impl ReplicaMux {
         Some(())
     }
 
-    /// Completes the requests that provably had no effect or have timed out, and inquires about overdue ones.
+    /// Completes the requests that provably had no effect or have timed out, and queries the status of overdue ones.
     pub(super) fn tick_outbound(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
         let all = self.outbound.pending.iter();
         let ended = all.filter_map(|(id, pending)| Some((id, self.final_outcome(now, pending)?)));
@@ -379,8 +379,8 @@ impl ReplicaMux {
             .then_some(Outcome::Unknown)
     }
 
-    /// Whether a node other than the target leads the only term in which the request is valid. The target, chosen during
-    /// the election, then cannot accept the request, and may have failed without responding.
+    /// Whether the request's target is not the leader of the only term in which the request is valid. Such a target, chosen
+    /// while the election was in progress, cannot accept the request, and may have failed without responding.
     fn is_misdirected(&self, pending: &OutboundRequest) -> bool {
         let (Some(tracker), Some(replica)) = (&pending.tracker, self.replica(pending.range)) else {
             return false;

@@ -38,8 +38,8 @@ pub enum MuxInput {
         payloads: Vec<Bytes>,
         /// The number of replicas that must store the writes; never fewer than W.
         min_replicas: u8,
-        /// Whether pipelined reads run when these writes are applied. If so, the entries' position must be
-        /// [reported](MuxEffect::Appended), and they must be applied locally before the reply.
+        /// Whether reads are piggybacked on these writes. If so, the entries' position must be
+        /// [reported](MuxEffect::Appended), and the entries must be applied locally before the reply.
         has_piggybacked_reads: bool,
         /// The local monotonic time from which no leader may append the writes.
         deadline_ms: u64,
@@ -88,7 +88,7 @@ pub enum MuxEffect {
         /// The first entry.
         first: LogId,
     },
-    /// Stop bypassing Raft for a single-replica range, and return its log to the replica.
+    /// Return ownership of an owned range's log to its replica.
     Reclaim(RangeId),
     /// Run a script or `WATCH` that another node has forwarded.
     Call(Call),
@@ -112,7 +112,8 @@ pub struct PeerView {
     pub other_shard_moves: usize,
     /// Extra time that peers are allowed for responses, because a large value is in transit.
     pub timeout_extension_ms: u64,
-    /// By leader, how much of `timeout_extension_ms` its followers add to their election timeout. Omits unreachable members.
+    /// For each leader, the part of `timeout_extension_ms` that its followers add to their election timeout. Omits
+    /// unreachable members.
     pub leader_extension_ms: SortedMap<NodeId, u64>,
     /// The members whose health limits their eligibility for leadership.
     pub eligibility: SortedMap<NodeId, Eligibility>,

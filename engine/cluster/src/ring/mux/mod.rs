@@ -58,7 +58,7 @@ pub struct ReplicaMux {
     options: Options,
     rng: Random,
     replicas: SortedMap<RangeId, Replica>,
-    /// The single-replica ranges for which the driver bypasses Raft, each with the inputs deferred until that ends.
+    /// The owned ranges, each with the inputs that are deferred until the driver returns the ownership.
     raft_bypassed: SortedMap<RangeId, Vec<Input>>,
     /// The last destroyed incarnation of each range's replica. Incarnations up to it must never be recreated.
     destroyed: SortedMap<RangeId, LogId>,
@@ -107,7 +107,7 @@ impl ReplicaMux {
         }
     }
 
-    /// Makes this multiplexer shard `index` of `count` separately driven shards. Shard 0 performs node-wide tasks.
+    /// Sets this multiplexer's `index` among the node's `count` separately driven shards. Shard 0 performs node-wide tasks.
     /// Forwarded requests get ids that are congruent to `index` modulo `count`.
     pub fn set_shard(&mut self, index: u64, count: u64) {
         self.shard = (index, count.max(1));

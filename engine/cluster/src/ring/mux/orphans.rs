@@ -1,5 +1,6 @@
-//! Orphaned replicas, which have no leader because their range moved while they were down; the members that they list may
-//! have been removed too. The range's current nodes, found in the cluster map, can confirm a replica's removal.
+//! Detects orphaned replicas. An orphan has no leader because its range moved while its node was down, and the other members
+//! in its configuration may have been removed too. The range's current nodes, found in the cluster map, can confirm a
+//! replica's removal.
 
 use super::packet::PeerMessage;
 use super::{MuxEffect, ReplicaMux};
@@ -8,7 +9,7 @@ use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::membership::Member;
 use crate::ring::message::{Body, Message};
 
-/// The minimum age of a cluster map before a replica that it omits is treated as orphaned.
+/// A replica that the cluster map omits is treated as orphaned only once the map is this old.
 const MIN_MAP_AGE_MS: u64 = 10_000;
 
 const PROBE_INTERVAL_MS: u64 = 1_000;

@@ -1,7 +1,6 @@
-//! Single-replica ranges for which the driver bypasses Raft ("owned" ranges): see
-//! [`Replica::grant`](crate::ring::replica::Replica::grant).
+//! Owned ranges, whose logs the driver appends to directly: see [`Replica::grant`](crate::ring::replica::Replica::grant).
 //!
-//! An input that needs such a range's log is deferred, and makes the multiplexer ask the driver to end the bypass.
+//! An input that needs such a range's log is deferred, and the multiplexer requests the ownership back from the driver.
 
 use super::{MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now};
@@ -9,7 +8,7 @@ use crate::ring::ids::{META, RangeId};
 use crate::ring::replica::{Ownership, Replica};
 
 impl ReplicaMux {
-    /// Lets the driver bypass Raft and write a single-replica range's log itself, if possible.
+    /// Grants the driver ownership of a single-replica range's log, if possible.
     pub fn grant_log_ownership(&mut self, now: Now, range: RangeId) -> Option<Ownership> {
         if range == META || self.raft_bypassed.contains_key(&range) {
             return None;
@@ -19,7 +18,7 @@ impl ReplicaMux {
         Some(ownership)
     }
 
-    /// Ends the Raft bypass for a range, and processes its deferred inputs.
+    /// Takes ownership of a range's log back from the driver, and processes the range's deferred inputs.
     pub fn reclaim_log_ownership(
         &mut self,
         now: Now,
@@ -36,13 +35,12 @@ impl ReplicaMux {
         }
     }
 
-    /// Whether the driver currently bypasses Raft for a range.
+    /// Whether a range is currently owned, so that the driver bypasses Raft for it.
     pub fn is_raft_bypassed(&self, range: RangeId) -> bool {
         self.raft_bypassed.contains_key(&range)
     }
 
-    /// Returns the input if the replica can process it now. While the driver bypasses Raft for the range, other inputs are
-    /// deferred or dropped.
+    /// Returns the input if the replica can process it now. While the range is owned, other inputs are deferred or dropped.
     pub(super) fn defer_if_raft_bypassed(
         &mut self,
         range: RangeId,

@@ -16,14 +16,14 @@ const CONGESTION_FACTOR: u64 = 4;
 /// Write latencies update the baseline only after this long without a move.
 const QUIET_PERIOD_MS: u64 = 5000;
 
-/// Longer latencies are outliers, and are capped at this value in the baseline.
+/// The cap on a latency sample in the baseline. Longer latencies are outliers.
 const MAX_BASELINE_SAMPLE_MS: u64 = 1000;
 
 /// The baseline latency is a moving average over about this many samples.
 const BASELINE_SAMPLES: u64 = 64;
 
-/// The initial rate, and the floor under congestion, in millionths of the limit. At this rate a node that joins three
-/// saturated nodes, often to relieve them, gets its replicas within a minute.
+/// The initial rate, and the floor under congestion, in millionths of the limit. Nodes are often added to relieve load; at
+/// this rate, a node that joins three saturated nodes gets its replicas within a minute.
 const BASE_RATE_PPM: u64 = 50_000;
 
 /// A write latency this high indicates overload, during which the rate may fall to `MIN_RATE_PPM`.
@@ -48,7 +48,7 @@ const MAX_ADJUSTMENTS: u64 = 100;
 /// replica is installed, synced and destroyed, membership changes twice, and leadership may be transferred.
 const MOVES_PER_SECOND: u64 = 30;
 
-/// The maximum number of move starts that accumulate at the full rate. At low rates it approaches one.
+/// The maximum burst of move starts at the full rate. At low rates the burst approaches one move.
 const MAX_BURST_MOVES: u64 = 4;
 
 /// The cost of starting one move. A rate of one millionth of a move per second earns one token per millisecond.
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
     use std::ops::Range;
 
-    /// Returns the share of a limit of one million bytes per second.
+    /// Returns the pacer's current rate, in millionths of the limit.
     fn ppm(pacer: &MovePacer) -> u64 {
         pacer.scale_limit(1_000_000)
     }

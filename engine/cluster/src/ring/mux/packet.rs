@@ -34,7 +34,7 @@ pub enum PeerMessage {
     Replica(Message),
     /// The sender's cluster map, for a receiver with an older version.
     Map(Box<ClusterMap>),
-    /// Announces the sender's map version, so that the receiver resends a newer cluster map that was lost.
+    /// Announces the sender's map version, so that a receiver with a newer cluster map resends it in case it was lost.
     MapGossip,
     /// Queries whether the sender's leaderless replica is still a member of its range.
     Probe(RangeId, Member),
@@ -77,7 +77,7 @@ pub enum PeerMessage {
     },
     /// Queries the status of requests that have had no response.
     StatusQuery(StatusQuery),
-    /// The response to an `StatusQuery`: the status of one request.
+    /// The response to a `StatusQuery`: the status of one request.
     Status {
         /// The id that the requesting node assigned.
         request: RequestId,
@@ -91,7 +91,7 @@ pub enum PeerMessage {
         /// The ids of the registrations whose leases are renewed.
         renewed: Vec<u64>,
     },
-    /// A request between the programs that embed the engine, opaque to it. Its response is a `ReadResponse`.
+    /// An opaque request between the programs that embed the engine. The response is a `ReadResponse`.
     HostRequest {
         /// The id that the requesting node assigned.
         request: RequestId,

@@ -1,8 +1,8 @@
 //! Resolves the outcome of forwarded requests from the local replica's log when the leader does not respond (rule 6).
 //!
-//! A tracked request is valid in one term only, and its first entry carries a receipt: the forwarding node's id and the
-//! request's. Once the receipt is committed, the request's writes take effect for as long as their entries follow in that
-//! term. Once the replica applies an entry of a later term, the remaining writes never will.
+//! A tracked request is valid in one term only, and its first entry carries a receipt: the ids of the forwarding node and of
+//! the request. Once the receipt is committed, each of the request's writes takes effect if its entry follows in the same
+//! term. Once the replica applies an entry of a later term, the remaining writes can never take effect.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -157,8 +157,8 @@ impl ReplicaMux {
         }
     }
 
-    /// Whether a request can be acknowledged once the local replica has applied it. Not if it needs more replicas than a
-    /// commit does, since only the leader can count them.
+    /// Whether a request can be acknowledged once the local replica has applied it. False if the request needs more replicas
+    /// than a commit does, since only the leader can count them.
     pub(super) fn can_resolve_locally(&self, pending: &OutboundRequest) -> bool {
         let replica = (self.replicas.get(&pending.range)).filter(|_| pending.tracker.is_some());
         replica.is_some_and(|replica| {
@@ -186,8 +186,8 @@ impl ReplicaMux {
         scan.after > tracker.after || replica.applied().index > scan.last.max(tracker.after)
     }
 
-    /// Whether the replica has applied every entry that could belong to the request, which proves that its writes without a
-    /// reply had no effect.
+    /// Whether the replica has applied every entry that could belong to the request, which proves that those of the
+    /// request's writes that have no reply had no effect.
     pub(super) fn provably_had_no_effect(&self, pending: &OutboundRequest) -> bool {
         let Some((tracker, replica, scan)) = self.tracking_state(pending) else {
             return false;

@@ -157,8 +157,8 @@ impl ReplicaMux {
         INTERNAL_REQUEST_BIT | self.reconciler.last_request_id
     }
 
-    /// Proposes the initial cluster map, or restores a lost one, if this node leads the meta range, which stores it. Also
-    /// runs periodically on ticks.
+    /// If this node leads the meta range, which stores the cluster map, proposes the initial map or restores a lost one.
+    /// Also runs periodically on ticks.
     pub fn propose_bootstrap(&mut self, now: Now, out: &mut Vec<MuxEffect>) {
         let initial = &self.reconciler.bootstrap_proposal;
         if self.leader_of(META) == Some(self.id)
@@ -176,7 +176,7 @@ impl ReplicaMux {
     }
 
     /// Returns a proposal to restore the local cluster map if the meta range has an older one, as after recovery from a
-    /// lagging replica. Otherwise all nodes would ignore the meta range's future maps as outdated.
+    /// lagging replica. Without the restore, all nodes would ignore the meta range's future maps as outdated.
     fn map_restore_proposal(&self) -> Option<Bytes> {
         let meta_version = self.reconciler.meta_version?;
         let newest = self.map().filter(|map| map.version > meta_version)?;

@@ -15,8 +15,8 @@ use trilith_store::sorted::{Queue, SortedMap, SortedSet};
 const REMOTE_REQUEST_BIT: RequestId = 1 << 63;
 /// The maximum number of request ids retained per node for duplicate detection.
 const MAX_DEDUP_IDS: usize = 4096;
-/// The time for which a late request is ignored after its status was reported as `Ended`. No connection delays a message
-/// that long.
+/// The time for which a late request is ignored after its status was reported as `Ended`. This exceeds any delay of a
+/// message on a connection.
 const TOMBSTONE_TTL_MS: u64 = 600_000;
 
 /// A script or `WATCH` from another node, which the driver must run and [complete](super::MuxInput::CallFinished).
@@ -39,7 +39,7 @@ pub struct CallOrigin {
     pub node: NodeId,
     /// The calling node's request id, recorded in the log entry.
     pub request: RequestId,
-    /// The only valid term. In any other, the calling node may have retried the request.
+    /// The only term in which the writes may be appended. In any other term, the calling node may have retried the request.
     pub term: Term,
 }
 
@@ -112,7 +112,7 @@ impl ReplicaMux {
         message: PeerMessage,
         out: &mut Vec<MuxEffect>,
     ) {
-        // Version 0.1.0 sends only the first variant, and 0.2.0 the first two.
+        // Release 0.1.0 sends only the first variant, and 0.2.0 the first two.
         let (forwarded, more_writes, kind, term, deadline) = match message {
             PeerMessage::Request(forwarded) => {
                 (forwarded, Vec::new(), RequestKind::Write, None, None)
@@ -199,7 +199,7 @@ impl ReplicaMux {
         }
     }
 
-    /// Reports the status of overdue requests. If one is not in progress, the request or its response was lost.
+    /// Reports the status of overdue requests. If a request is not in progress, either it or its response was lost.
     pub(super) fn handle_status_query(&mut self, now: Now, from: NodeId, inquiry: StatusQuery) {
         let all = self.inbound.in_progress.iter().map(|(_, inbound)| inbound);
         let from_peer = all.filter(|inbound| inbound.origin == from);

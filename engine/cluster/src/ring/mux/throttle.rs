@@ -3,7 +3,7 @@
 //!
 //! A token bucket with one token per byte. A snapshot part is read while any tokens remain, and charged once its size is
 //! known, so reads in flight can overdraw the bucket. Entries for learners have priority over snapshot parts, and may
-//! overdraw it by one second's tokens: a snapshot is wasted unless the entries after it follow soon.
+//! overdraw the bucket by one second's tokens, because a snapshot is wasted unless the subsequent entries arrive soon.
 
 use std::collections::VecDeque;
 
@@ -15,8 +15,8 @@ use trilith_redis::Mode;
 /// The bucket's capacity, in milliseconds of its refill rate.
 const BURST_MS: u64 = 100;
 
-/// In standalone mode a snapshot gets at least a quarter of the bandwidth, because it contains all the data and the log is
-/// retained until it completes.
+/// In standalone mode a snapshot gets at least a quarter of the bandwidth, because it contains all the data, and the log is
+/// retained until the transfer completes.
 const STANDALONE_MIN_RATE_DIVISOR: u64 = 4;
 
 /// A token bucket that limits the bytes sent to new replicas.

@@ -8,7 +8,7 @@ use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
 
-/// A log with more entries than this is not searched for commands, and is assumed to have some.
+/// The maximum length of a log that is searched for commands. A longer log is assumed to contain commands.
 const MAX_SEARCHED_ENTRIES: Index = 64;
 
 impl Replica {
@@ -40,7 +40,7 @@ impl Replica {
         self.me
     }
 
-    /// Whether this replica is the leader. A newer leader may exist without its knowledge.
+    /// Whether this replica is the leader. It may be unaware of a newer leader.
     pub fn is_leader(&self) -> bool {
         matches!(self.role, Role::Leader(_))
     }

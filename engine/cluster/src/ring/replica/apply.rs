@@ -67,13 +67,14 @@ impl Replica {
         }
         let mut upto = self.applied.index;
         if self.is_leader() {
-            // Retain entries that a failover could still lose, so that they can be reported (rule 10).
+            // Retain entries that a failover could still lose, so that they can be reported as lost writes (rule 10).
             upto = upto.min(self.failover_safe_index());
         }
         if self.log.bytes() <= self.options.max_uncommitted_bytes {
             upto = upto.min(self.first_at_risk_index.saturating_sub(1));
         }
-        // Keep the entries that a snapshot's recipient needs next. Above this size, they are read from the WAL instead.
+        // Keep the entries that a snapshot's recipient needs next. If the log exceeds this size, they are read from the WAL
+        // instead.
         if self.log.bytes() <= self.options.max_unapplied_bytes {
             upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }

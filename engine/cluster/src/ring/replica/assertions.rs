@@ -1,7 +1,7 @@
 //! Setters of the commit index and the vote, with the assertions that release builds keep.
 //!
 //! A failed assertion aborts the server, so that a replica never continues with wrong data. A faulty peer must not be able
-//! to trigger one, so each asserts only a condition that its callers have checked locally.
+//! to trigger an assertion, so each setter asserts only a condition that its callers have checked locally.
 
 use super::{Mutation, Replica};
 use crate::ring::ids::{Index, NodeId, Term};
@@ -18,8 +18,8 @@ impl Replica {
     ///
     /// Unlike in Raft, a leader can lack committed entries: if the quorums allow lost writes (W + E <= N), if its voters had
     /// lost entries, or after `trilith cluster recover`. A follower cannot distinguish these cases from a bug, so it accepts
-    /// the conflict. It must not have started to apply the revoked entries. If it has, its state has diverged, and the
-    /// caller must mark it as diverged until a snapshot replaces it (rule 10).
+    /// the conflict. The replica must not have started to apply the revoked entries. If it has, the caller must instead mark
+    /// the replica as diverged, so that a snapshot replaces its state (rule 10).
     pub(super) fn revoke_commit(&mut self, from: Index) {
         if self.has_mutation(Mutation::KeepDiverged) {
             self.applying = self.applying.min(from - 1);

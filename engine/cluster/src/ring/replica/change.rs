@@ -8,14 +8,14 @@ use crate::ring::membership::{Configuration, Member, Voters};
 use crate::ring::message::Body;
 use crate::ring::quorum::Quorum;
 
-/// The number of removal notices sent to a removed member. One that misses them all asks whether it is still a member.
+/// The number of removal notices sent to a removed member. A member that misses them all probes for its membership.
 const REMOVAL_NOTICE_COUNT: u32 = 5;
 
 /// The number of election timeouts for which a removed leader keeps serving its pending requests. Requests still pending
 /// after that are waiting for a busy disk or lost replicas, and another leader should take over.
 const MAX_DRAIN_ELECTION_TIMEOUTS: u64 = 5;
 
-/// A learner may vote once it is within this many entries of the log's end.
+/// A learner may be promoted to voter once it is within this many entries of the log's end.
 const MAX_LEARNER_LAG: Index = 64;
 
 impl Replica {
@@ -113,7 +113,7 @@ impl Replica {
         })
     }
 
-    /// Whether a learner is close enough to the log's end to vote without delaying the others.
+    /// Whether a learner is close enough to the log's end to become a voter without delaying commits.
     pub fn has_caught_up(&self, node: NodeId) -> bool {
         self.follower(node).is_some_and(|follower| {
             // In a short log, even a learner that still waits for its snapshot is close to the end.
@@ -123,8 +123,8 @@ impl Replica {
         })
     }
 
-    /// Removes a learner whose replica has been destroyed, because a configuration that was later overwritten had created
-    /// another incarnation on its node. The next learner added on that node is newer than both.
+    /// Removes a learner whose replica is reported as destroyed. This happens if a configuration that was later overwritten
+    /// had created another incarnation on the same node. The next learner added there is newer than both incarnations.
     pub(super) fn handle_destroyed_learner(&mut self, learner: Member) {
         if !self.log.configuration().learners.contains(&learner) {
             return;
@@ -184,9 +184,9 @@ impl Replica {
         }
     }
 
-    /// Identifies the current configuration if no failover can undo it: its index (0 for the initial one), with the term of
-    /// the entry at `failover_safe_index`. Later configurations compare greater. `None` if it may still be overwritten, or if this
-    /// replica is new and has no configuration yet.
+    /// Returns an id for the current configuration: its index (0 for the initial one), paired with the term of the entry at
+    /// `failover_safe_index`. Later configurations compare greater. `None` if a failover could still undo the configuration,
+    /// or if this replica is new and has no configuration yet.
     pub(super) fn failover_safe_configuration_id(&self) -> Option<LogId> {
         let (failover_safe_index, index) = (self.failover_safe_index(), self.log.config_index());
         let term = self.log.term_at(failover_safe_index)?;
@@ -194,8 +194,8 @@ impl Replica {
         (is_known && index <= failover_safe_index).then_some(LogId { term, index })
     }
 
-    /// The index up to which every future leader has all entries. This is the commit index if acknowledged writes survive
-    /// a failover (W + E > N); otherwise only the leader can compute it.
+    /// The index up to which every future leader has all entries. This is the commit index if acknowledged writes survive a
+    /// failover (W + E > N); with other quorums, only the leader can compute the index.
     pub(super) fn failover_safe_index(&self) -> Index {
         if self.log.configuration().writes_survive_failover() {
             return self.commit;
@@ -224,8 +224,8 @@ impl Replica {
         }
     }
 
-    /// Appends a configuration. The members that it removes are notified once it is committed, so that their clients' reads
-    /// do not wait for entries that will never arrive.
+    /// Appends a configuration. Once it is committed, the removed members are notified, so that their clients' reads do not
+    /// wait for entries that will never arrive.
     fn append_configuration(&mut self, next: &Configuration) -> LogId {
         let (staying, me) = (next.members(), self.me);
         let mut removed = self.log.configuration().members();

@@ -1,10 +1,10 @@
 //! The range's clock, which decides expiry for every read and write (rule 11).
 //!
-//! The leader maintains the clock and reports it to the followers. It advances with the leader's monotonic clock, within the
-//! bounds set by a majority of the voters' wall clocks (`voter_clocks`). It jumps forward immediately, but steps back only
-//! through a log entry: until then it is paused, client writes wait, and the driver removes expired keys so that none
-//! reappears. Expiry times are absolute, so after the step an expired key would look live, unless every record carried a
-//! marker.
+//! The leader maintains the clock and reports it to the followers. The clock advances with the leader's monotonic clock,
+//! within the bounds set by a majority of the voters' wall clocks (`voter_clocks`). It jumps forward immediately, but steps
+//! back only through a log entry: until then it is paused, client writes wait, and the driver removes expired keys so that
+//! none reappears. Expiry times are absolute, so after the step an expired key would look live again; the alternative to
+//! removal would be a marker in every record.
 
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{ClockPause, Now};
@@ -12,10 +12,10 @@ use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{Index, META};
 use trilith_redis::command::{clock_step_back_payload, is_clock_step_back};
 
-/// The maximum difference between clocks that agree. A range's clock that is ahead by less is paused until the wall clocks
-/// catch up.
+/// The maximum difference between clocks that agree. A range's clock that is ahead by less than this does not step back, but
+/// waits for the wall clocks to catch up.
 pub(super) const MAX_CLOCK_SKEW_MS: u64 = 500;
-/// The maximum lag of the range's clock behind agreeing wall clocks that rounding and report delays can cause.
+/// The maximum lag, caused by rounding and report delays, of the range's clock behind wall clocks that agree.
 const MAX_CLOCK_LAG_MS: u64 = 5;
 
 /// A clock's time, paired with the local monotonic time at which it was read.
@@ -88,13 +88,14 @@ impl Replica {
         };
         let before_ms = clock.time_ms.max(self.log.last_time_ms());
         let mut time_ms = clock.at(now);
-        // Clamp to the voters' clocks, unless the clock is far ahead and cannot step back: no key would expire meanwhile.
+        // Clamp to the voters' clocks. Exempt a clock that is far ahead and cannot step back: clamping would pause it, and
+        // no key would expire until the voters' clocks caught up.
         if let Some(voters) = self.majority_time(now)
             && (self.is_clock_replicated() || !is_ahead(before_ms, voters.latest_ms))
         {
             time_ms = time_ms.min(voters.latest_ms).max(voters.earliest_ms);
-            // Catch up with a wall clock that is slightly ahead. Otherwise a key that is set to expire ten seconds from the
-            // wall clock's time has a TTL of 10,001 ms.
+            // Catch up with a wall clock that is slightly ahead. Without this, a key that is set to expire ten seconds from
+            // the wall clock's time would have a TTL of 10,001 ms.
             if now.wall_ms <= time_ms.saturating_add(MAX_CLOCK_LAG_MS) {
                 time_ms = time_ms.max(now.wall_ms);
             }
@@ -150,16 +151,16 @@ impl Replica {
 
     /// Resets the clock to an entry's time, if the entry about to be appended is a backward clock step.
     pub(super) fn apply_clock_step_back(&mut self, entry: &Entry) {
-        // The timestamp alone does not identify a backward step: in an idle range it may still be later than the previous
-        // entry's.
+        // The timestamp alone does not identify a backward step: in an idle range, the step's timestamp may still be later
+        // than the previous entry's.
         if is_clock_step_back(entry.payload()) {
             self.clock = Some(ClockReading::new(entry.time_ms, self.now));
         }
     }
 
-    /// Adopts the time that the leader had when its log ended at `last`.
+    /// Adopts the range's time from the leader's report. `last` is the leader's last index at the time of the report.
     pub(super) fn handle_clock_report(&mut self, time_ms: u64, last: Index) {
-        // Ignore the report if the log has later entries: one may be a backward clock step that has overtaken it.
+        // Ignore the report if the log has entries after `last`: they may include a backward clock step.
         if !self.is_leader() && self.log.last().index <= last {
             self.clock = Some(ClockReading::new(time_ms, self.now));
         }

@@ -1,7 +1,7 @@
 //! A replica whose disk has stalled (rule 16).
 //!
 //! The replica hands over its leadership and does not campaign. It rejects no request that could still succeed, because the
-//! other nodes' disks may be no better, and becomes read-only (`read_only`) only once one of its own appends hangs.
+//! other nodes' disks may have stalled too. It becomes read-only (`read_only`) only once one of its own appends hangs.
 
 use super::Replica;
 
@@ -17,7 +17,7 @@ pub(super) struct DiskState {
 }
 
 impl Replica {
-    /// Records whether the disk has stalled. The replica acts on it at its next tick.
+    /// Records whether the disk has stalled. The change takes effect at the next tick.
     pub fn set_stalled(&mut self, is_stalled: bool) {
         self.disk.is_stalled = is_stalled && !self.has_mutation(super::Mutation::IgnoreStall);
     }

@@ -81,14 +81,14 @@ impl Replica {
             && (!self.disk.is_stalled || self.is_sole_voter())
     }
 
-    /// Whether this replica is a voter in the latest or the committed configuration. Until its removal is committed, its
-    /// log may be the only one that can win an election.
+    /// Whether this replica is a voter in the latest or the committed configuration. Until its removal is committed, the
+    /// replica may be the only one whose log is recent enough to win an election.
     pub(super) fn may_campaign(&self) -> bool {
         let (_, committed) = self.log.configuration_at(self.commit);
         self.log.configuration().is_voter(self.me.node) || committed.is_voter(self.me.node)
     }
 
-    /// Queries the other members whether this replica, which has no leader and cannot campaign, is still a member.
+    /// Probes the other members to check whether this replica, which has no leader and cannot campaign, is still a member.
     fn query_membership(&mut self) {
         let mut members = self.log.configuration().members();
         members.extend(self.follower_state.last_leader());
@@ -154,7 +154,7 @@ impl Replica {
         self.reset_election_timer();
     }
 
-    /// Counts the candidate's own vote once it is synced, like any other.
+    /// Counts the candidate's own vote, which like any other vote must be synced first.
     pub(super) fn count_own_vote(&mut self) {
         let is_stored = self.is_hard_state_durable();
         let may_have_lost_entries = self.counts_as_lossy();
@@ -256,9 +256,9 @@ impl Replica {
         }
     }
 
-    /// Schedules a fast retry after a split vote: candidates retry one after another in order of preference, without
-    /// waiting for a full election timeout. Fast retries then back off, because if disks take longer to persist a vote than
-    /// the gap between candidates, none might ever be elected.
+    /// Schedules a fast retry after a split vote: candidates retry one after another in order of preference, without waiting
+    /// for a full election timeout. Fast retries then back off: if persisting a vote takes longer than the gap between two
+    /// candidates, the retries might never elect a leader.
     fn schedule_fast_retry(&mut self) {
         let now_ms = self.now.monotonic_ms;
         if now_ms < self.next_fast_retry_ms {
@@ -372,8 +372,8 @@ impl Replica {
         self.handle_in_current_term(message);
     }
 
-    /// Notifies a stale leader of the newer term, unless that term cannot currently be persisted here: the leader would
-    /// then step down without a successor.
+    /// Notifies a stale leader of the newer term, unless this replica cannot currently persist that term. In that case the
+    /// leader would step down without a successor.
     fn respond_to_stale(&mut self, message: &Message) {
         if self.is_read_only && !self.is_hard_state_durable() {
             return;

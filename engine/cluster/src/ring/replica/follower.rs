@@ -111,7 +111,7 @@ impl Replica {
 
     pub(super) fn handle_append(&mut self, from: Member, append: Append) {
         if self.is_leader() {
-            // Two leaders in one term: this replica cannot repair that.
+            // Two leaders in one term violate the protocol. This replica cannot repair that, and ignores the message.
             return;
         }
         if !append.is_consecutive() {
@@ -153,14 +153,14 @@ impl Replica {
     }
 
     /// Checks that the logs match up to the entry that precedes the message's entries. On a mismatch, returns the highest
-    /// index at which they may match.
+    /// index at which the logs may still match.
     fn check_log_match(&self, append: &Append) -> Result<(), Index> {
         let (before, base) = (append.prev, self.log.base());
         if before.index == 0 || self.log.term_at(before.index) == Some(before.term) {
             return Ok(());
         }
         if before.index < base.index {
-            // That entry has been applied and evicted from memory.
+            // The `prev` entry has been applied and evicted from memory.
             let same = append.entries.iter().any(|entry| entry.id() == base);
             return if same { Ok(()) } else { Err(base.index) };
         }
@@ -240,11 +240,11 @@ impl Replica {
         self.follower_state.matched = 0;
     }
 
-    /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces both may be older
-    /// than what this replica has reported, so it also counts towards no quorum until it has caught up.
+    /// Marks the applied state as corrupt, although the log is valid (rule 13). The snapshot that replaces the state and the
+    /// log may be older than the index that this replica has reported as stored, so the replica also becomes lossy.
     pub(super) fn mark_corrupt(&mut self) {
         if !self.log.configuration().writes_survive_failover() {
-            // Entries beyond the leader's log may have been acknowledged, and are lost with the rest.
+            // Entries beyond the leader's log may have been acknowledged, and are lost when the snapshot replaces the log.
             let last_common = self
                 .log
                 .id_at(self.follower_state.matched)
@@ -290,7 +290,7 @@ impl Replica {
         }
     }
 
-    /// Whether this replica follows a leader, and has much to receive or apply before it can serve a strong read.
+    /// Whether this follower must receive committed entries, or apply a large backlog, before it can serve a strong read.
     pub fn is_far_behind(&self) -> bool {
         let commit = self.follower_state.leader_commit;
         self.follower_state.leader.is_some()
@@ -306,8 +306,8 @@ impl Replica {
             && !self.disk.is_stalled
     }
 
-    /// Accounts for the entries applied after index `after`, and reports the applied index once they fill a message, because
-    /// the leader's flow control may be waiting for it.
+    /// Accounts for the entries applied after index `after`, and reports the applied index once their size reaches
+    /// `max_message_bytes`, because the leader's flow control may be waiting for that report.
     pub(super) fn report_applied(&mut self, after: Index) {
         if self.follower_state.leader.is_none() {
             return;
@@ -328,8 +328,9 @@ impl Replica {
         }
     }
 
-    /// Handles the leader's echo of the nonce that this replica chose after a possible loss of entries. Once the leader's
-    /// log as of the echo is durable here, no entry that this replica ever acknowledged to it is missing (rule 9).
+    /// Handles the leader's echo of the nonce that this replica chose after a possible loss of entries. Once this replica
+    /// has stored the leader's log up to the echoed index, it has every entry that it ever acknowledged to that leader (rule
+    /// 9).
     fn handle_nonce_echo(&mut self, echo: Option<(u64, Index)>) {
         if let (Some(expected), Some((nonce, last))) = (self.follower_state.nonce, echo)
             && expected == nonce

@@ -23,8 +23,9 @@ pub enum Eligibility {
     Eligible,
     /// The follower has failed repeatedly, and takes over only from a leader that has to leave (rule 20).
     OnProbation,
-    /// Other members reach the follower, but this node does not, so it can still vote for a successor. Reported only while
-    /// this node's disk has stalled, because the blocked thread may be the one that serves the follower's connection.
+    /// The follower is reachable from other members but not from this node, and can still vote for a successor. Reported
+    /// only while this node's disk has stalled, because the blocked thread may be the one that serves the follower's
+    /// connection.
     IndirectlyReachable,
     /// The follower must not lead, but can vote.
     Ineligible,
@@ -43,7 +44,8 @@ impl Leadership {
 }
 
 impl Replica {
-    /// Updates each follower's eligibility for leadership. Those missing from `by_node` are [eligible](Eligibility::Eligible).
+    /// Updates each follower's eligibility for leadership. Followers missing from `by_node` are
+    /// [eligible](Eligibility::Eligible).
     pub fn set_eligibility(&mut self, by_node: &SortedMap<NodeId, Eligibility>) {
         if let Role::Leader(leadership) = &mut self.role {
             for follower in leadership.followers.values_mut() {
@@ -101,8 +103,8 @@ impl Replica {
         matches!(follower.last_seen_ms, Some(seen_ms) if seen_ms + follower.timeout_extension_ms >= cutoff_ms)
     }
 
-    /// Requests that the successor campaign, once it has all entries and no write is pending. On a stalled disk the writes
-    /// may never finish, so the successor's log resolves them instead.
+    /// Requests that the successor campaign, once it has all entries and no write is pending. A leader with a stalled disk
+    /// does not wait for its writes, which may never finish: the successor's log determines their outcome.
     pub(super) fn drive_handover(&mut self) {
         let (last, is_stalled) = (self.log.last().index, self.disk.is_stalled);
         let Role::Leader(leadership) = &mut self.role else {
@@ -122,8 +124,8 @@ impl Replica {
         }
     }
 
-    /// The successor that has been requested to campaign, if any. Nothing is appended meanwhile: lacking that entry, the
-    /// successor would depose this leader and then lose the election.
+    /// The successor that has been requested to campaign, if any. Nothing is appended meanwhile: a successor that lacked the
+    /// newest entry would depose this leader and then lose the election.
     pub(super) fn campaigning_successor(&self) -> Option<NodeId> {
         let handover = self.leadership()?.handover.as_ref()?;
         handover.is_campaign_requested.then_some(handover.to)
@@ -136,7 +138,8 @@ impl Replica {
 
     /// Campaigns at the leader's request.
     pub(super) fn handle_handover(&mut self, from: Member) {
-        // Releases before 0.2.0 cannot decode this response, and would accept no writes until the handover times out.
+        // Releases before 0.2.0 cannot decode this response, so such a leader would accept no writes until the handover
+        // timed out.
         if (self.is_stopping || self.disk.is_stalled) && self.supports_semantics_v4 {
             return self.send(from, Body::HandoverDeclined);
         }
@@ -164,9 +167,9 @@ impl Replica {
         }
     }
 
-    /// Returns the node to hand over to before `nodes`, which exclude this leader, become the voters. Otherwise the range
-    /// would have no leader until the next election. `None` if no node can take over, or if a handover has already been
-    /// attempted.
+    /// Returns the node to hand over to before a change to the voters `nodes` removes this leader. Without a handover, the
+    /// range would have no leader until the next election. `None` if no node can take over, or if a handover has already
+    /// been attempted.
     pub fn successor_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
         let leadership = self.leadership()?;
         let configuration = self.log.configuration();
@@ -193,8 +196,7 @@ impl Replica {
         })
     }
 
-    /// Whether a follower is reachable, healthy and writable, cannot have lost entries, and has a clock close to the
-    /// members' median.
+    /// Whether a follower is reachable, healthy, writable and not lossy, and has a clock close to the members' median.
     fn is_eligible_successor(
         &self,
         leadership: &Leadership,
@@ -212,7 +214,7 @@ impl Replica {
         follower.skew_ms.abs_diff(median_skew_ms) > self.options.max_skew_ms
     }
 
-    /// The followers whose clocks are too skewed for them to keep leadership. Empty unless this is the leader.
+    /// The followers whose clocks are too skewed for them to keep leadership. Empty unless this replica is the leader.
     pub fn skewed_followers(&self) -> Vec<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();

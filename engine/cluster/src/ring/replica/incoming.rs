@@ -15,8 +15,8 @@ use trilith_store::sorted::SortedMap;
 /// A snapshot that is being received.
 pub(super) struct IncomingSnapshot {
     head: SnapshotHeader,
-    /// The snapshot part that the store needs next. An estimate until the store has responded, as it may have parts from
-    /// before a restart.
+    /// The snapshot part that the store needs next. This is an estimate until the store has responded, because the store may
+    /// have parts from before a restart.
     next: u64,
     /// The received snapshot parts that are not stored yet, by number, each with whether it is the last.
     buffered_parts: SortedMap<u64, (Bytes, bool)>,
@@ -115,8 +115,8 @@ impl Replica {
         }
     }
 
-    /// Whether the leader's log conflicts with a committed entry that this replica has applied. Only the crash of enough
-    /// machines undoes a commit, after which the leader may have too few entries to reveal the conflict by an append.
+    /// Whether the leader's log conflicts with a committed entry that this replica has applied. A commit is undone only if
+    /// enough machines crash. The leader's log may then be too short for an append to reveal the conflict.
     fn is_applied_entry_lost(&self, part: &SnapshotPart) -> bool {
         let leader_term = term_at_index(&part.terms, self.applied.index);
         !self.state.has_diverged

@@ -41,7 +41,7 @@ pub(super) struct Leadership {
     pub scrub_digests: Option<ScrubDigests>,
     /// The members that a change has removed, each with the number of removal notices still to be sent.
     pub removal_notices: Vec<(Member, u32)>,
-    /// The time at which this leader's own removal was committed. Since then it only completes pending requests.
+    /// The time at which this leader's own removal was committed. From then on, the leader only completes pending requests.
     pub removed_since_ms: Option<u64>,
 }
 
@@ -74,7 +74,7 @@ pub(super) struct FollowerProgress {
     pub last_seen_ms: Option<u64>,
     /// Extra time that the follower has to respond while a large value is in transit.
     pub timeout_extension_ms: u64,
-    /// The time of the follower's last message from a newer term, which this leader cannot persist.
+    /// The time of the follower's last message from a newer term that this read-only leader cannot persist.
     pub newer_term_seen_ms: Option<u64>,
     /// The newest heartbeat round that the follower has acknowledged.
     pub round: u64,
@@ -97,7 +97,7 @@ pub(super) struct FollowerProgress {
 
 /// The mode in which the leader replicates to a follower.
 pub(super) enum ReplicationMode {
-    /// One message at a time, until the point at which the logs match is found.
+    /// The leader sends one message at a time, until it finds the index at which the logs match.
     Probe {
         sent: bool,
     },
@@ -145,7 +145,7 @@ impl FollowerProgress {
         }
     }
 
-    /// Whether the follower cannot have lost entries and is not read-only, so that new entries can count as stored on it.
+    /// Whether the follower is neither lossy nor read-only, so that it can count towards the quorums of new entries.
     pub(super) fn can_acknowledge(&self) -> bool {
         self.nonce.is_none() && !self.is_read_only
     }
@@ -161,8 +161,8 @@ impl Replica {
         let last = self.log.last();
         let term = self.state.term;
         if self.state.may_have_lost_entries {
-            // This replica may have lost entries, but it has the most up-to-date log of all voters, so it counts again.
-            // Entries that no replica has are lost, and are reported.
+            // This lossy replica has the most up-to-date log of all voters, so it counts towards quorums again. Entries that
+            // no replica has are lost; the `Elected` event reports the possible loss.
             self.state.may_have_lost_entries = false;
             self.record_hard_state();
         }
@@ -194,7 +194,7 @@ impl Replica {
         }));
         self.discard_parts();
         self.follower_state = super::FollowerState::new(None);
-        // Unless leaders replicate the range's clock, the local value dates from an earlier leadership, and is stale.
+        // If the range's clock is not replicated, the local value is stale: it dates from when this replica last led.
         self.clock = self.clock.filter(|_| self.is_clock_replicated());
         self.update_followers();
         self.update_majority_time();

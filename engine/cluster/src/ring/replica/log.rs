@@ -1,6 +1,6 @@
 //! The in-memory tail of a range's log: all unapplied entries, and some applied ones for lagging followers.
 //!
-//! It has the same entries as the WAL, in the same order, and evicts only from the front.
+//! The tail has the same entries as the WAL, in the same order. Entries are evicted only from the front.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

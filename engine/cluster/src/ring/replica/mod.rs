@@ -115,7 +115,7 @@ pub struct Replica {
     clock: Option<ClockReading>,
     /// Whether every member supports semantics version 4 (release 0.2.0).
     supports_semantics_v4: bool,
-    /// Timeout extension while a large value is in transit: of a follower's election timeout, or a leader's append timeout.
+    /// Extra time for a follower's election timeout, or a leader's append timeout, while a large value is in transit.
     timeout_extension_ms: u64,
 
     state: HardState,
@@ -123,8 +123,8 @@ pub struct Replica {
     appends: AppendTracker,
     /// The records to log at the next flush.
     records: Vec<Record>,
-    /// Whether `records` must be fsynced even if writes are not: a replica that lost its vote or its set of voters could
-    /// help elect a second leader.
+    /// Whether `records` must be fsynced regardless of `appendfsync`: a replica that lost its vote or its set of voters
+    /// could help elect a second leader.
     must_sync: bool,
     /// The sequence number of the append that contains the newest hard state.
     hard_state_append_seq: u64,
@@ -136,9 +136,9 @@ pub struct Replica {
     applied_time_ms: u64,
     /// The highest index that has been flushed to SSTables.
     flushed: Index,
-    /// If a failover can lose writes (W + E <= N): the first entry that this replica accepted as a former leader, or before
-    /// a restart, and that no leader is known to have. Entries from this index on are retained, to be reported if they are
-    /// lost (rule 10).
+    /// The first entry that a later leader may lack, among those that this replica accepted as a former leader or before a
+    /// restart. Set only if a failover can lose writes (W + E <= N). Entries from this index on are retained, to be reported
+    /// if they are lost (rule 10).
     first_at_risk_index: Index,
 
     role: Role,
@@ -215,7 +215,7 @@ impl Replica {
             base,
             entries,
         } = recovered;
-        // The configurations in `entries` are added as those are pushed.
+        // The configurations in `entries` are added when their entries are pushed below.
         let mut known = configurations;
         known.retain(|&(at, _)| at <= base.index);
         let mut log = MemoryLog::new(base, applied_time_ms, known);

@@ -12,9 +12,9 @@ pub struct Options {
     /// A leader's heartbeat interval. All leaders on a node send their heartbeats at the same time, so that they share
     /// packets.
     pub heartbeat_interval_ms: u64,
-    /// The election timeout. A follower without a leader campaigns after a random time between this and twice this, plus a
-    /// quarter of this for each voter that is preferred to it as leader. A leader steps down after this long without a
-    /// quorum.
+    /// The election timeout. A follower without a leader campaigns after a random wait of one to two timeouts, plus a
+    /// quarter of a timeout for each voter ahead of it in the order of preference. A leader steps down after one timeout
+    /// without a quorum.
     pub election_timeout_ms: u64,
     /// A leader steps down if its own append is not durable within this time.
     pub append_timeout_ms: u64,
@@ -29,8 +29,8 @@ pub struct Options {
     pub max_unapplied_bytes: usize,
     /// The size of the records that one scrub (consistency check) compares across replicas.
     pub scrub_bytes: u64,
-    /// Whether commits are announced to followers immediately, because they serve clients. Needs semantics version 4
-    /// (release 0.2.0) on every member.
+    /// Whether commits are announced immediately, for followers that serve clients. Needs semantics version 4 (release
+    /// 0.2.0) on every member.
     pub announces_commits: bool,
     /// The maximum size of the entries in one message.
     pub max_message_bytes: usize,

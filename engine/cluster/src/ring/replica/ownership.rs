@@ -1,4 +1,4 @@
-//! The fast path for writes to a range with a single replica: the driver bypasses Raft, and is said to own the range.
+//! Owned ranges: the driver bypasses Raft, and appends directly to the log of a range with a single replica.
 //!
 //! With a single replica, an entry is committed as soon as it is durable. The driver may therefore take ownership of an
 //! idle range, and log and apply entries itself, using the next index, the current term, and the range's clock and random
@@ -12,7 +12,7 @@ use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::LogId;
 use trilith_store::random::Random;
 
-/// The state that the driver needs to append to a single-replica range's log itself, bypassing Raft.
+/// The state that the driver needs to append directly to an owned range's log.
 #[derive(Clone, Debug)]
 pub struct Ownership {
     last: LogId,
@@ -33,14 +33,14 @@ impl Ownership {
         self.clock.time_ms
     }
 
-    /// Advances the range's clock to `time_ms`, unless it is already later, and returns its time.
+    /// Advances the range's clock to `time_ms`, unless the clock is already past it, and returns the clock's time.
     pub fn advance_clock(&mut self, time_ms: u64, now: Now) -> u64 {
         self.clock = ClockReading::new(self.clock.time_ms.max(time_ms), now);
         self.clock.time_ms
     }
 
-    /// Whether the host's wall clock has stepped back. The range's clock must then step back before any write, which only
-    /// the replica can do.
+    /// Whether the host's wall clock has stepped back. The range's clock must then step back before any write, and only the
+    /// replica can step it back.
     pub fn is_ahead(&self, now: Now) -> bool {
         is_ahead(self.clock.time_ms, now.wall_ms)
     }
@@ -60,9 +60,8 @@ impl Ownership {
 }
 
 impl Replica {
-    /// Lets the driver bypass Raft and write the log itself, if the replica is the only member and is idle. Until the
-    /// ownership is [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the
-    /// storage's state.
+    /// Grants the driver ownership of the log, if the replica is the only member and is idle. Until the ownership is
+    /// [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the storage's state.
     pub fn grant(&mut self, now: Now) -> Option<Ownership> {
         self.with_checks(|replica| replica.try_grant(now))
     }
@@ -77,7 +76,7 @@ impl Replica {
         let is_stable =
             leadership.handover.is_none() && leadership.change.is_none() && !self.is_read_only;
         let last = self.log.last();
-        // Write admission must not be paused: the driver's direct writes would bypass it.
+        // There must be no write pause: the driver's direct writes would bypass it.
         let is_idle = self.records.is_empty()
             && leadership.write_pause.is_none()
             && self.undecided.is_empty()
@@ -93,7 +92,7 @@ impl Replica {
         })
     }
 
-    /// Ends the Raft bypass. All entries that the driver has logged must have been applied.
+    /// Takes ownership of the log back from the driver. All entries that the driver has logged must have been applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
         self.with_checks(|replica| replica.resume_after_bypass(ownership));
     }

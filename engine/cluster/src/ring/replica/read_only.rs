@@ -45,8 +45,8 @@ impl Replica {
 
     /// Hands over leadership if a successor can be elected without this replica's vote, which it cannot persist.
     ///
-    /// Disks of the same size fill up together, so only followers that have reported free space since this replica ran out
-    /// count. A successor that loses the election would be left in a newer term, without a leader.
+    /// Disks of the same size fill up together, so a follower counts only if it has reported free space since this replica
+    /// became read-only. A successor that loses the election would be left in a newer term, without a leader.
     pub(super) fn hand_over_if_electable(&mut self) {
         if self.peers_form_election_quorum(self.disk.read_only_since_ms) {
             self.hand_over(None);
@@ -105,7 +105,7 @@ impl Replica {
     }
 
     /// Whether the replica is its range's only member and has applied every write, but cannot persist its own election. Its
-    /// state is then current, and is read without a leader.
+    /// state is then current, and can serve reads without a leader.
     pub fn is_readable_without_election(&self) -> bool {
         let last_write = || match &self.role {
             Role::Leader(leadership) => leadership.term_start - 1,
@@ -125,15 +125,15 @@ impl Replica {
             && committed == self.log.configuration()
     }
 
-    /// Whether a read-only leader ignores a message's newer term, which it could not persist. No other leader exists as
-    /// long as a quorum confirms the current term.
+    /// Whether a message's newer term is ignored, because this read-only leader could not persist the term. No other leader
+    /// exists as long as a quorum confirms the current term.
     pub(super) fn ignores_newer_term(&self, message: &Message) -> bool {
         self.is_read_only_leader() && !message.body.is_from_leader()
     }
 
-    /// Records that a follower has moved to a newer term. It will not follow this leader again, but its vote counts towards
-    /// electing a successor. Otherwise a range whose followers have free space again would keep this leader, and accept no
-    /// writes.
+    /// Records that a follower has moved to a newer term. The follower will not follow this leader again, but its vote
+    /// counts towards electing a successor. If that vote were ignored, a range whose followers have free space again would
+    /// keep this leader, and accept no writes.
     pub(super) fn record_newer_term(&mut self, message: &Message) {
         let now_ms = self.now.monotonic_ms;
         if let Body::Report(report) = &message.body
@@ -145,7 +145,8 @@ impl Replica {
         }
     }
 
-    /// Whether the entry that a read waits for may not be applied for now, because it cannot be stored or memory is full.
+    /// Whether applying the entry that a read waits for may be blocked, because the entry cannot be stored or memory is
+    /// full.
     pub(super) fn is_apply_blocked(&self, index: Index) -> bool {
         self.is_read_only && index > self.applied.index
     }
@@ -159,8 +160,8 @@ impl Replica {
         &entries[..entries.iter().take_while(is_present).count()]
     }
 
-    /// Sends a message in a term that cannot currently be persisted. Only read index requests, and append responses stripped
-    /// of their acknowledgements, are sent; the latter stop the leader from sending entries. All other messages are dropped.
+    /// Sends a message in a term that cannot currently be persisted. Read index requests are sent. Append responses are sent
+    /// without their acknowledgements, so that the leader stops sending entries. All other messages are dropped.
     pub(super) fn send_in_unpersisted_term(&mut self, mut message: Message) {
         match &mut message.body {
             Body::Report(report) => {

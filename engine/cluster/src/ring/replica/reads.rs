@@ -1,7 +1,7 @@
 //! Strong reads by read index, on any replica, and weak reads (rule 5).
 //!
-//! A strong read is served from state at or past the leader's commit index at the time of its arrival, once a quorum has
-//! confirmed the leadership after that arrival.
+//! The read index of a strong read is the leader's commit index when the read arrives. The read is served once a quorum has
+//! confirmed the leadership after that arrival, and the serving replica has applied the log up to the read index.
 
 use std::collections::VecDeque;
 
@@ -61,8 +61,8 @@ enum Requester {
 }
 
 impl ClientReads {
-    /// Tokens count up from `first_token`, which must differ from those before a restart: a response to an old token may
-    /// still be in flight, and its index would miss later writes.
+    /// Tokens count up from `first_token`, which must differ from the tokens used before a restart: a response to an old
+    /// token may still be in flight, and its index would miss later writes.
     pub(super) fn new(first_token: u64) -> Self {
         Self {
             awaiting_apply: SortedMap::new(),
@@ -298,8 +298,8 @@ impl Replica {
         }
     }
 
-    /// Starts a heartbeat round for the waiting reads. Does nothing while one is in progress: that one started before they
-    /// arrived, so they need the next.
+    /// Starts a heartbeat round for the waiting reads. Does nothing while a round is in progress: reads that arrived after
+    /// its start wait for the next round.
     pub(super) fn begin_round(&mut self) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
@@ -317,8 +317,8 @@ impl Replica {
     }
 
     /// If one follower's response would confirm all waiting reads, returns the follower that has acknowledged the newest
-    /// heartbeat round. If it does not respond, the next regular heartbeat goes to all. Requires `announces_commits`, or the
-    /// other followers would learn of commits late.
+    /// heartbeat round. If that follower does not respond, the next regular heartbeat goes to all followers. Requires
+    /// `announces_commits`, without which the other followers would learn of commits late.
     fn sole_confirmer(&self) -> Option<NodeId> {
         let leadership = self.leadership()?;
         if !self.options.announces_commits || leadership.next_heartbeat_ms <= self.now.monotonic_ms
@@ -435,8 +435,8 @@ impl Replica {
         }
     }
 
-    /// Appends a no-op with the current timestamp, unless an uncommitted entry has it already, for a read that cannot
-    /// determine whether a key has expired (rule 11).
+    /// Appends a no-op with the current timestamp, for a read that cannot determine whether a key has expired (rule 11).
+    /// Appends nothing if an uncommitted entry already has that timestamp.
     pub(super) fn advance_log_time(&mut self, request: RequestId) {
         let time_ms = self.entry_time_ms();
         if !self.is_leader() {

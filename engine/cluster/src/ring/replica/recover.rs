@@ -1,5 +1,4 @@
-//! Forced recovery (rule 9): an operator makes one replica the sole voter, after too many others were lost for a leader to
-//! be elected.
+//! Forced recovery (rule 9): an operator makes one replica the sole voter, when too few replicas remain to elect a leader.
 //!
 //! Entries that only the other replicas had are lost. Recovery is never automatic.
 
@@ -12,9 +11,9 @@ use crate::ring::ids::{RequestId, Term};
 use crate::ring::membership::Configuration;
 use crate::ring::trace::Event;
 
-/// Recovery skips a random number of terms between this and twice this. Lost replicas may have led in terms that this one
-/// never saw, and their entries must not share an id with new ones. The randomness separates two replicas that are both
-/// recovered by accident: the later term wins.
+/// Recovery skips a random number of terms between one and two times this value. Lost replicas may have led in terms that
+/// this replica never saw, and their entries must not share an id with new entries. If two replicas are both recovered by
+/// accident, the randomness gives them different terms, and the later term wins.
 const MIN_SKIPPED_TERMS: Term = 1 << 20;
 
 impl Replica {
@@ -30,7 +29,8 @@ impl Replica {
         self.set_vote(self.state.term + skipped, Some(self.me.node));
         (self.state.may_have_lost_entries, self.state.has_diverged) = (false, false);
         self.record_hard_state();
-        // The entry shares an append with the vote, and takes effect first, so no other node's vote is needed.
+        // The configuration entry is logged in the same append as the vote, and takes effect before votes are counted, so no
+        // other node's vote is needed.
         self.push(Arc::new(Entry {
             term: self.state.term,
             index: last.index + 1,

@@ -131,8 +131,8 @@ impl Replica {
         self.notify_removed_members();
     }
 
-    /// Retransmits unacknowledged entries, but only to followers that respond to heartbeats. An unreachable follower would
-    /// otherwise be sent a growing backlog at every heartbeat.
+    /// Retransmits unacknowledged entries, but only to followers that respond to heartbeats. Without this restriction, an
+    /// unreachable follower would be sent a growing backlog at every heartbeat.
     fn retransmit_if_stalled(&mut self, node: NodeId) {
         let since_ms = self.liveness_cutoff_ms();
         let Some(follower) = self.follower_mut(node) else {
@@ -245,8 +245,8 @@ impl Replica {
         };
         follower.last_sent_ms = self.now.monotonic_ms;
         follower.sent_commit = self.commit;
-        // A follower that may have lost entries sends a nonce. Echo it with the last index as of its first echo: the
-        // follower counts again once it has stored that much.
+        // Echo a lossy follower's nonce, with the log's last index at the time of the first echo. The follower counts
+        // towards quorums again once it has stored the log up to that index.
         let nonce = follower.nonce.map(|nonce| match follower.nonce_echo {
             Some((echoed, last)) if echoed == nonce => (nonce, last),
             _ => {
@@ -282,7 +282,8 @@ impl Replica {
         }
         let was_lossy = follower.nonce.is_some();
         if was_lossy && report.nonce.is_none() && report.round <= follower.last_lossy_round {
-            // Ignore a delayed response from before the follower lost entries. It may claim entries that are now gone.
+            // Ignore a delayed response from before the follower lost entries. The response may claim entries that are now
+            // gone.
             return;
         }
         if report.nonce.is_some() {
@@ -375,14 +376,15 @@ impl Replica {
         }
     }
 
-    /// Advances the commit index to what a quorum has stored, if that entry is from the current term (rule 3).
+    /// Advances the commit index to the last entry that a quorum has stored, if that entry is from the current term (rule
+    /// 3).
     pub(super) fn advance_commit(&mut self) {
         let own = self.local_durable_index();
         let Role::Leader(leadership) = &self.role else {
             return;
         };
         let stored = |member: Member| self.durable_index_of(leadership, member, own);
-        // The leader must have stored what it commits, even if the configuration excludes it.
+        // The leader must have stored what it commits, even if it is not in the configuration.
         let upto = self.log.configuration().committed_index(stored).min(own);
         let upto = if self.has_mutation(Mutation::ApplyUncommitted) {
             self.log.last().index

@@ -1,9 +1,9 @@
 //! Scrubbing: compares the replicas' states at one index (rule 13), and replaces a replica that differs.
 //!
 //! The leader appends a no-op entry, and notifies the followers before they can have applied it. At that entry, every
-//! replica computes a digest of a span of its keys; one that was notified too late does not respond. The majority's digest
-//! is taken as correct. With two members, the leader's wins; with more, two conflicting digests need a third. The next
-//! scrub continues after the span, or repeats it if the result was inconclusive.
+//! replica computes a digest of a span of its keys; a replica that was notified too late does not respond. The majority's
+//! digest is taken as correct. With two members, the leader's digest wins; with more, a third digest must break the tie. The
+//! next scrub continues after the span, or repeats the span if missing responses left the result undecided.
 
 use bytes::Bytes;
 
@@ -93,7 +93,7 @@ impl Replica {
         }
     }
 
-    /// Returns the digest to compute, if its entry is among those about to be applied, up to `upto`.
+    /// Returns the index and span of the requested digest, if applying the entries up to `upto` will reach that index.
     pub(super) fn take_due_scrub(&mut self, upto: Index) -> Option<(Index, ScrubSpan)> {
         let (requested, span) = self.scrubs.requested.take_if(|(at, _)| at.index <= upto)?;
         if self.log.id_at(requested.index) != Some(requested) {
@@ -184,7 +184,7 @@ impl Replica {
         }
     }
 
-    /// Gives up leadership because the leader's own state differs. The next leader replaces this replica.
+    /// Gives up leadership because the leader's own state differs. The next leader replaces that state with a snapshot.
     fn step_down_on_mismatch(&mut self) {
         if self.log.configuration().writes_survive_failover() {
             // The leader must stop serving reads immediately, so it does not wait for the successor to catch up.

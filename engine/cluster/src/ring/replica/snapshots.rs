@@ -13,13 +13,13 @@ use crate::ring::trace::Event;
 /// The maximum number of snapshot parts that have been sent but not yet stored.
 pub(super) const MAX_INFLIGHT_PARTS: u64 = 8;
 
-/// The numbers of heartbeats without progress before the first and later retransmissions of the window. More frequent ones
-/// would not help a follower with a slow disk.
+/// The numbers of heartbeats without progress before the window is first retransmitted, and between later retransmissions.
+/// More frequent retransmissions would not help a follower with a slow disk.
 const FIRST_RESEND_HEARTBEATS: u32 = 5;
 const RESEND_INTERVAL_HEARTBEATS: u32 = 20;
 
-/// The number of heartbeats without progress after which the transfer is abandoned. A follower that returns earlier resumes
-/// it.
+/// The number of heartbeats without progress after which the transfer is abandoned. If the follower responds before then,
+/// the transfer resumes.
 pub(super) const SNAPSHOT_TIMEOUT_HEARTBEATS: u32 = 600;
 
 /// A snapshot that is being sent to a follower.
@@ -42,7 +42,7 @@ pub(super) struct OutgoingSnapshot {
 }
 
 impl OutgoingSnapshot {
-    /// Whether a large snapshot part may still be in transit. Resending it would only delay it.
+    /// Whether a large snapshot part may still be in transit. A retransmission would only add delay.
     fn has_large_part_in_transit(&self, now_ms: u64) -> bool {
         self.large_part.is_some_and(|(number, until_ms)| {
             self.next_expected_part <= number && now_ms < until_ms

@@ -1,8 +1,8 @@
 //! Writes that were pending when their leader stepped down. The successor's log determines their outcome (rule 6).
 //!
-//! Once a write's entry is applied, it is committed, and the write is acknowledged. Once an entry of a newer term is
-//! applied without the write's entry before it, the write can never be committed, because every later leader has the newer
-//! entry. The client may then retry. If no successor commits anything in time, the outcome is unknown.
+//! If a write's entry is applied, the entry was committed, and the write is acknowledged. If an entry of a newer term is
+//! applied first, the write can never be committed, because every later leader has the newer entry. The client may then
+//! retry. If no successor commits anything in time, the outcome is unknown.
 
 use super::writes::{PendingWrite, PendingWrites};
 use super::{Mutation, Replica};

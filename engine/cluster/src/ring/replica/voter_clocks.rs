@@ -1,7 +1,8 @@
-//! The leader's samples of the voters' wall clocks, and its reports of the range's clock to them (rule 11).
+//! The leader's samples of the voters' wall clocks, and its reports of the range's clock to followers (rule 11).
 //!
-//! A follower's append response (report) carries its wall clock. It was written after its heartbeat round began and before
-//! it arrived, so it yields an interval. A slow network only widens the interval, and never looks like a clock step.
+//! A follower's append response (report) carries its wall clock. The follower read that clock between the start of the
+//! heartbeat round and the arrival of the response, so each sample is a time interval. A slow network only widens the
+//! interval, and never looks like a clock step.
 
 use super::clock::{ClockReading, MAX_CLOCK_SKEW_MS, is_ahead};
 use super::{Mutation, Replica, Role};
@@ -178,7 +179,8 @@ impl Replica {
         plausible.min().unwrap_or(last_ms)
     }
 
-    /// Polls the voters again if the leader's wall clock has stepped since `before`, because their clocks may have too.
+    /// Polls the voters again if the leader's wall clock has stepped since `before`, because their clocks may have stepped
+    /// too.
     pub(super) fn detect_clock_step(&mut self, before: Now) {
         let Role::Leader(leadership) = &mut self.role else {
             return;
@@ -235,7 +237,7 @@ impl Replica {
         self.update_majority_time();
         // A follower that has just started uses its own clock until it receives the range's.
         let is_skewed = report.wall_ms.abs_diff(self.entry_time_ms()) > MAX_CLOCK_SKEW_MS;
-        // A follower that responds late may also have received the range's time late, so its copy lags.
+        // A follower that responds late may also have received the range's time late, so its view of that clock lags.
         let is_late = received_ms > sent_ms + self.options.heartbeat_interval_ms;
         if is_skewed || is_late {
             self.report_clock(node);

@@ -3,7 +3,7 @@
 //! A disk may be full before any write has failed. A replica that enters a term which it cannot persist stops following the
 //! old leader, and cannot vote in the new term. A few such replicas leave a range without a leader until space is freed,
 //! although its data is readable. So while there is a leader, the successor and the voters first rewrite their unchanged
-//! hard state. If there is no leader to lose, the election is not delayed.
+//! hard state as a test write. An election in a leaderless range skips this check.
 
 use super::Replica;
 use crate::ring::effect::Record;
@@ -14,7 +14,7 @@ impl Replica {
     pub(super) fn defer_until_writable(&mut self, message: Message) {
         if !self.is_read_only {
             self.deferred_message = Some(message);
-            // An unchanged hard state does not force an fsync, so this record has one only under `appendfsync always`.
+            // An unchanged hard state does not force an fsync, so this record is synced only under `appendfsync always`.
             self.record(Record::HardState(self.state));
         }
     }

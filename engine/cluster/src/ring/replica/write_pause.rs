@@ -1,9 +1,9 @@
-//! Write admission: pauses writes, so that the leader's driver can compute an entry from the state that all
-//! earlier entries have produced (rule 14).
+//! Write pause: writes wait, so that the leader's driver can compute an entry from the state that all earlier entries have
+//! produced (rule 14).
 //!
-//! While admission is paused, writes wait before they are appended. Once the log is applied, the driver runs its scripts
-//! and commits their effects as the next entry; the waiting writes follow. Heartbeats, reads and configuration entries
-//! pass. A pause does not outlive the leader's term, so effects are never appended at any other position.
+//! During a pause, writes wait before they are appended. Once the log is applied, the driver runs its scripts and commits
+//! their effects as the next entry; the waiting writes follow. Heartbeats, reads and configuration entries are not delayed.
+//! A pause does not outlive the leader's term, so effects are never appended at any other position.
 
 use bytes::Bytes;
 
@@ -12,12 +12,12 @@ use crate::ring::effect::{Input, Outcome, Rejection};
 use crate::ring::ids::{Index, RequestId};
 use trilith_redis::command::Reply;
 
-/// The maximum time that a request waits for write admission, or for the log to be applied. It is then rejected, which
-/// proves to its sender that it had no effect.
+/// The maximum time that a request waits for a write pause to end, or for the log to be applied. The request is then
+/// rejected, which tells its sender that it had no effect.
 const MAX_WAIT_MS: u64 = 1_000;
 
 pub(super) struct WritePause {
-    /// The request that paused write admission, and the index that must be applied before it gets its reply.
+    /// The request that started the pause, and the index that must be applied before that request gets its reply.
     pub draining: Option<(RequestId, Index)>,
     /// The deferred inputs that would append an entry, in order.
     pub waiting: Vec<Input>,
@@ -63,7 +63,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Replies to the request that paused write admission, once all earlier entries are applied.
+    /// Replies to the request that started the write pause, once all earlier entries are applied.
     pub(super) fn report_drained(&mut self) {
         let (at, skips_drain) = (self.applied, self.has_mutation(Mutation::RunBeforeDrain));
         let is_drained = |&mut (_, last): &mut (RequestId, Index)| last <= at.index || skips_drain;
@@ -74,7 +74,7 @@ impl Replica {
         }
     }
 
-    /// Queues a request while write admission is paused. `bytes` is the size of its payloads.
+    /// Queues a request during a write pause. `bytes` is the size of its payloads.
     pub(super) fn defer_write(&mut self, request: RequestId, input: Input, bytes: usize) {
         let (now_ms, max_bytes) = (self.now.monotonic_ms, self.options.max_uncommitted_bytes);
         let Some(pause) = (self.write_pause_mut()).filter(|pause| pause.waiting_bytes <= max_bytes)
@@ -88,7 +88,7 @@ impl Replica {
         pause.waiting.push(input);
     }
 
-    /// Appends the script effects that were computed while write admission was paused, and then the queued writes.
+    /// Appends the script effects that were computed during the write pause, and then the queued writes.
     pub(super) fn commit_exclusive(
         &mut self,
         request: RequestId,
@@ -113,7 +113,8 @@ impl Replica {
         self.leadership_mut()?.write_pause.take()
     }
 
-    /// Processes the requests that waited for write admission. A replica that is no longer the leader rejects them as usual.
+    /// Processes the requests that waited for the write pause to end. A replica that is no longer the leader rejects them as
+    /// usual.
     pub(super) fn release_waiters(&mut self, pause: WritePause) {
         if let Some((request, _)) = pause.draining {
             self.reply(request, Outcome::Rejected(Rejection::Busy));

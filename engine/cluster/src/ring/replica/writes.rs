@@ -138,7 +138,7 @@ impl Replica {
         self.log.bytes() > max_bytes && !self.log.configuration().writes_survive_failover()
     }
 
-    /// Whether a member was seen recently, cannot have lost entries, and accepts new ones.
+    /// Whether a member was seen recently, is not lossy, and accepts new entries.
     pub(super) fn is_available(&self, leadership: &Leadership, member: Member) -> bool {
         let is_available =
             |follower: &FollowerProgress| follower.can_acknowledge() && self.is_reachable(follower);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::Replica;
 use transition::StateSummary;
 
-/// After one violation, a replica usually fails every later check too.
+/// The maximum number of violations collected. After one violation, a replica usually fails every later check too.
 const MAX_VIOLATIONS: usize = 20;
 
 /// Whether replicas check their invariants, and how violations are handled.

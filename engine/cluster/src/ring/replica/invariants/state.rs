@@ -126,7 +126,7 @@ fn check_flags(replica: &Replica) -> Check {
     )
 }
 
-/// A request that waits in the wrong state would never get a reply.
+/// Checks the pending requests. A request that waits in the wrong state would never get a reply.
 fn check_requests(replica: &Replica) -> Check {
     let (awaits_apply, awaits_leader) = replica.reads.awaits_apply_and_read_index();
     let has_requests = awaits_apply || awaits_leader || !replica.undecided.is_empty();
@@ -233,7 +233,7 @@ fn check_write_pause(replica: &Replica, leadership: &Leadership) -> Check {
     )
 }
 
-/// `next` may lie beyond the log, if the follower has entries that this leader has lost.
+/// Checks a follower's progress. `next` may lie beyond the log, if the follower has entries that this leader has lost.
 fn check_progress(
     replica: &Replica,
     leadership: &Leadership,

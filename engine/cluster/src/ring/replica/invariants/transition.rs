@@ -108,7 +108,7 @@ fn check_log(before: &StateSummary, replica: &Replica) -> Check {
         !is_extended || replica.appends.stored() >= before.stored,
         "durable entries stay durable",
     )?;
-    // See `revoke_commit`. The leader of an entry's own term always has that entry.
+    // See `revoke_commit`. Only a later term's leader can revoke a committed entry.
     let holds = match is_retained(replica, before.commit) {
         true => replica.commit >= before.commit.index,
         false => before.commit.term < replica.state.term,
@@ -137,7 +137,7 @@ fn check_leader(before: &StateSummary, replica: &Replica) -> Check {
         !has_just_requested || leadership.writes.is_empty() || replica.disk.is_stalled,
         "only a stalled leader hands over with pending writes",
     )?;
-    // Entries that the driver has logged under exclusive ownership are not in memory, and are commands.
+    // Entries that the driver has logged for an owned range are not in memory, and are commands.
     let may_be_command = |index| log.entry(index).is_none_or(|entry| entry.is_command());
     let stayed_paused = before.are_writes_paused && replica.are_writes_paused();
     require(

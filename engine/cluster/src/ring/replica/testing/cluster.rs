@@ -379,7 +379,7 @@ impl Cluster {
         self.step(to.node, Input::Message(message));
     }
 
-    /// Simulates a process crash or a power loss. Up to `extra` more log items survive than are guaranteed to.
+    /// Simulates a process crash or a power loss. Up to `extra` log items survive beyond the guaranteed ones.
     pub(super) fn stop(&mut self, id: NodeId, is_power_loss: bool, extra: usize) {
         let node = self.node_mut(id);
         if !node.is_up {

@@ -261,7 +261,7 @@ impl Cluster {
         self.submit(node, RequestKind::Other, input)
     }
 
-    /// Requests a no-op entry with the current timestamp, as a read does that cannot determine whether a key has expired.
+    /// Requests a no-op entry with the current timestamp, like a read that cannot determine whether a key has expired.
     pub fn advance_log_time(&mut self, node: u64) -> RequestId {
         let input = |request| Input::AdvanceClock { request };
         self.submit(node, RequestKind::Other, input)

@@ -1,8 +1,8 @@
 //! One replica's simulated storage: a log whose records are appended, then written, then synced, and a state that stays in
 //! memory until it is flushed.
 //!
-//! The guarantees are the real store's: a process crash loses unwritten data, and a power loss unsynced data. A reopened
-//! log is synced first.
+//! The guarantees are the real store's: a process crash loses unwritten data, and a power loss loses unsynced data. A
+//! reopened log is synced first.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -290,8 +290,8 @@ impl Disk {
         &mut self,
         mut on_apply: impl FnMut(&Entry, &State, Option<&Reply>),
     ) -> Option<Input> {
-        // Like the driver, report an opened snapshot before applying more. The leader could otherwise discard the
-        // configuration at the snapshot's index.
+        // Like the driver, report an opened snapshot before applying more. If more were applied first, the leader could
+        // discard the configuration at the snapshot's index.
         let is_opened = |response: &Input| matches!(response, Input::SnapshotOpened { .. });
         if self.responses.iter().any(is_opened) {
             return None;

@@ -252,8 +252,8 @@ fn replication_to_learners_respects_the_byte_limit() {
     assert_no_violations(&cluster);
 }
 
-/// Regression test: under heavy writes, snapshots were sent repeatedly, each obsolete before entries could follow it,
-/// because entries got only the bandwidth that other learners' snapshots left over.
+/// Regression test: under heavy writes, snapshots were sent repeatedly, and each was obsolete before the entries after it
+/// arrived. Entries got only the bandwidth that other learners' snapshots left over.
 #[test]
 fn a_snapshot_is_not_resent_to_a_learner_that_waits_for_entries() {
     let options = Options {

@@ -27,7 +27,7 @@ fn a_follower_forwards_a_non_members_probe_to_the_leader() {
     assert_eq!(cluster.deliver(is_forwarded), 1);
 }
 
-/// Voters normally discover their removal by campaigning, which a voter whose state has diverged cannot do.
+/// Voters normally discover their removal by campaigning, but a diverged voter cannot campaign.
 #[test]
 fn a_diverged_voter_probes_for_its_removal() {
     let cluster = cluster((3, 1, 1), 3, None);
