@@ -78,6 +78,8 @@ struct State {
     paused: SortedSet<u32>,
     /// Kinds of work that are not scheduled, by process.
     starved: SortedSet<(u32, Work)>,
+    /// Woken tasks that are paused or starved. They wait outside the ready set, which is scanned before every poll.
+    parked: SortedSet<u64>,
 }
 
 struct SpawnedTask {
@@ -129,6 +131,7 @@ impl TestRuntime {
             wall_skew_ms: SortedMap::new(),
             paused: SortedSet::new(),
             starved: SortedSet::new(),
+            parked: SortedSet::new(),
         };
         let inner = Inner {
             state: Mutex::new(state),
@@ -167,6 +170,7 @@ impl TestRuntime {
     /// Resumes the tasks of a paused process.
     pub fn resume(&self) {
         self.inner.state.lock().paused.remove(&self.process);
+        self.unpark_all();
     }
 
     /// Suspends this process's tasks of one kind until [`unstarve`](Self::unstarve), to simulate CPU starvation of their
@@ -186,6 +190,14 @@ impl TestRuntime {
     pub fn unstarve(&self, work: Work) {
         let mut state = self.inner.state.lock();
         state.starved.remove(&(self.process, work));
+        drop(state);
+        self.unpark_all();
+    }
+
+    /// Returns the parked tasks to the ready set. Those that are still suspended are parked again before the next poll.
+    fn unpark_all(&self) {
+        let parked = std::mem::take(&mut self.inner.state.lock().parked);
+        self.inner.ready.woken.lock().extend(parked);
     }
 
     /// Drops every task of every process.
@@ -299,27 +311,19 @@ impl TestRuntime {
     fn choose(&self, main: Option<u64>) -> Option<u64> {
         let mut state = self.inner.state.lock();
         let mut woken = self.inner.ready.woken.lock();
-        // Wakers outlive their tasks.
-        woken.retain(|id| Some(*id) == main || state.tasks.contains_key(id));
-        let id = if state.paused.is_empty() && state.starved.is_empty() {
-            if woken.is_empty() {
-                return None;
+        woken.retain(|&id| match state.tasks.get(&id) {
+            Some(task) if state.is_suspended(task) => {
+                state.parked.insert(id);
+                false
             }
-            let index = state.schedule_rng.index(woken.len());
-            woken.get(index).copied()?
-        } else {
-            let is_runnable = |id: &u64| {
-                state.tasks.get(id).is_none_or(|task| {
-                    !state.paused.contains(&task.process)
-                        && !state.starved.contains(&(task.process, task.work))
-                })
-            };
-            let runnable: Vec<u64> = woken.iter().copied().filter(is_runnable).collect();
-            if runnable.is_empty() {
-                return None;
-            }
-            runnable[state.schedule_rng.index(runnable.len())]
-        };
+            Some(_) => true,
+            // Wakers outlive their tasks.
+            None => Some(id) == main,
+        });
+        if woken.is_empty() {
+            return None;
+        }
+        let id = woken[state.schedule_rng.index(woken.len())];
         woken.remove(&id);
         state.record_poll(id);
         let polls_since_tick = state.polls - state.polls_at_last_tick;
@@ -375,6 +379,10 @@ impl State {
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    fn is_suspended(&self, task: &SpawnedTask) -> bool {
+        self.paused.contains(&task.process) || self.starved.contains(&(task.process, task.work))
     }
 
     fn record_poll(&mut self, id: u64) {

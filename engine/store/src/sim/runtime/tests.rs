@@ -58,6 +58,22 @@ fn pausing_a_process_suspends_only_its_tasks() {
 }
 
 #[test]
+fn a_task_that_is_paused_and_starved_runs_only_when_both_have_ended() {
+    let runtime = TestRuntime::new(3);
+    let events = Events::default();
+    log_after(&runtime, Work::Upkeep, Duration::ZERO, &events, 1);
+    runtime.pause();
+    runtime.starve(Work::Upkeep);
+    runtime.run_until_idle();
+    runtime.resume();
+    runtime.run_until_idle();
+    assert!(events.lock().is_empty());
+    runtime.unstarve(Work::Upkeep);
+    runtime.run_until_idle();
+    assert_eq!(*events.lock(), [1]);
+}
+
+#[test]
 fn generated_seeds_are_reproducible_and_distinct() {
     let runtime = TestRuntime::new(5);
     let first = (runtime.seed(), runtime.seed());
