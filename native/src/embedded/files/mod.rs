@@ -46,6 +46,9 @@ pub use append::FileWriter;
 pub(crate) use names::NODE_FILES;
 pub use read::FileReader;
 pub use swap::{StoreSwap, resume_swap};
+// The names in 0.2.0 and earlier.
+#[doc(hidden)]
+pub use swap::{StoreSwap as Exchange, resume_swap as go_on};
 #[cfg(feature = "server")]
 pub(crate) use tables::MAX_OPEN_TABLES;
 pub use tables::set_max_open_tables;

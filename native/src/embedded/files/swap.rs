@@ -66,6 +66,12 @@ impl StoreSwap {
         self.root.join(UNFINISHED_DIR)
     }
 
+    /// The name of [`Self::staging_dir`] in 0.2.0 and earlier.
+    #[doc(hidden)]
+    pub fn draft(&self) -> PathBuf {
+        self.staging_dir()
+    }
+
     /// Installs the new store, which must be complete, closed and synced. The old files move to the subdirectory
     /// `backup_name`, with `report` in `recovery.txt`.
     ///
