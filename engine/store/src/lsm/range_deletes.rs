@@ -345,15 +345,20 @@ mod tests {
     fn scales_to_thousands_of_deletes() {
         let key = |i: u32| i.wrapping_mul(2_654_435_761).to_be_bytes();
         let mut set = RangeDeletes::default();
-        let mut readers = Vec::new();
+        let mut snapshots = Vec::new();
         for i in 0..5000 {
             let start = key(i);
             let end = u32::from_be_bytes(start).saturating_add(1 << 18);
             set.add(&start, Some(&end.to_be_bytes()), u64::from(i) + 1);
-            readers.push(set.clone());
+            // The newest snapshot makes the next delete copy all fragments. Keeping every copy would take a gigabyte.
+            snapshots.retain(|(taken_at, _)| taken_at % 100 == 0);
+            snapshots.push((i, set.clone()));
         }
         assert!((0..5000).all(|i| set.covering_seq(&key(i), u64::MAX) > u64::from(i)));
-        assert_eq!(readers[0].covering_seq(&key(1), u64::MAX), 0);
+        for (i, snapshot) in snapshots {
+            assert_eq!(snapshot.covering_seq(&key(i), u64::MAX), u64::from(i) + 1);
+            assert_eq!(snapshot.covering_seq(&key(i + 1), u64::MAX), 0);
+        }
     }
 
     proptest! {
