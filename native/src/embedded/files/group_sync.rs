@@ -56,7 +56,7 @@ impl AppendFile {
     pub(super) fn poll_synced(
         self: &Arc<Self>,
         upto: u64,
-        ticket: &mut Option<u64>,
+        waiter_id: &mut Option<u64>,
         context: &mut Context<'_>,
     ) -> Poll<Result<()>> {
         if blocking::is_allowed() {
@@ -67,7 +67,7 @@ impl AppendFile {
         if let Some(result) = self.sync_result(upto) {
             return Poll::Ready(result);
         }
-        state.register(upto, ticket, context.waker());
+        state.register(upto, waiter_id, context.waker());
         let must_schedule = !state.is_syncing && !state.is_queued;
         state.is_queued |= must_schedule;
         drop(state);
@@ -146,14 +146,14 @@ impl AppendFile {
 }
 
 impl State {
-    fn register(&mut self, upto: u64, ticket: &mut Option<u64>, waker: &Waker) {
-        let is_registered = |waiter: &&mut Waiter| Some(waiter.id) == *ticket;
+    fn register(&mut self, upto: u64, waiter_id: &mut Option<u64>, waker: &Waker) {
+        let is_registered = |waiter: &&mut Waiter| Some(waiter.id) == *waiter_id;
         if let Some(waiter) = self.waiters.iter_mut().find(is_registered) {
             waiter.waker.clone_from(waker);
             return;
         }
         self.last_waiter_id += 1;
-        *ticket = Some(self.last_waiter_id);
+        *waiter_id = Some(self.last_waiter_id);
         self.waiters.push(Waiter {
             id: self.last_waiter_id,
             upto,

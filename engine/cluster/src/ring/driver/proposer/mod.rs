@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, consistency);
             if self.env.keeps_reserve() {
-                Box::pin(self.logs.solo.await_fast_path(&round, resolver.start_ms)).await;
+                Box::pin(self.logs.solo.await_ownership(&round, resolver.start_ms)).await;
             }
             if round.iter().any(Op::is_write) {
                 let deadline = self.deadline(resolver.start_ms, bytes, was_leaderless, caller);

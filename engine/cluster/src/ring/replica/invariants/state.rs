@@ -122,7 +122,7 @@ fn check_flags(replica: &Replica) -> Check {
     )?;
     require(
         !state.has_diverged || follower_state.matched == 0,
-        "a void replica has verified no entry",
+        "a diverged replica has verified no entry",
     )
 }
 
@@ -155,7 +155,7 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
     require(state.vote == Some(me), "a leader has voted for itself")?;
     require(
         !state.may_have_lost_entries && !state.has_diverged,
-        "a leader is neither lossy nor void",
+        "a leader is neither lossy nor diverged",
     )?;
     require(
         replica.follower_state.leader().is_none() && replica.follower_state.incoming.is_none(),

@@ -59,7 +59,7 @@ fn a_corrupted_follower_is_detected() {
     check("terms never decrease", |it| push_in_term(it, 0));
     check("future term", |it| push_in_term(it, 99));
     check("has a nonce", |it| it.state.may_have_lost_entries = true);
-    check("a void replica", |it| it.state.has_diverged = true);
+    check("a diverged replica", |it| it.state.has_diverged = true);
     check("follow itself", |it| it.follow(it.me));
     check("candidate has voted", |it| it.become_candidate());
 }
@@ -68,7 +68,7 @@ fn a_corrupted_follower_is_detected() {
 fn a_corrupted_leader_is_detected() {
     let check = |invariant, change| assert_violates(replica(LEADER), invariant, change);
     check("voted for itself", |it| it.state.vote = None);
-    check("nor void", |it| it.state.has_diverged = true);
+    check("nor diverged", |it| it.state.has_diverged = true);
     check("has ended", |it| it.is_terminated = true);
     check("entries of its term", |it| leadership(it).term_start = 0);
     check("other members", |it| {

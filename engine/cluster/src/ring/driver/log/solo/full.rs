@@ -58,19 +58,18 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
 
     /// On a single node, waits until the driver owns the ranges that `ops` write, for example after a start. An entry
     /// appended through Raft cannot be discarded, so one that does not fit would block the log.
-    pub async fn await_fast_path(&self, ops: &[Op<'_>], start_ms: u64) {
+    pub async fn await_ownership(&self, ops: &[Op<'_>], start_ms: u64) {
         self.await_clock_step_back(ops).await;
         let (env, cluster) = (&self.env, &self.replicated.cluster);
         let may_be_single_node = || cluster.is_single_node() || cluster.map().is_none();
         for op in ops.iter().filter(|op| op.is_write()) {
             let is_rejected = || env.is_delete_only() && op.adds_data();
-            let must_wait =
-                || !self.try_enter_fast_path(op) && !is_rejected() && may_be_single_node();
+            let must_wait = || !self.try_acquire(op) && !is_rejected() && may_be_single_node();
             env.wait_while(start_ms + RETRY_TIMEOUT_MS, must_wait).await;
         }
     }
 
-    fn try_enter_fast_path(&self, op: &Op<'_>) -> bool {
+    fn try_acquire(&self, op: &Op<'_>) -> bool {
         if !self.owns(op.range) {
             let index = self.shards.shard_of(op.range);
             (self.shards).step(index, |shard, now| self.acquire(shard, now));

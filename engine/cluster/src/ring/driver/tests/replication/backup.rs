@@ -40,7 +40,7 @@ fn a_backup_from_any_replica_has_all_acknowledged_writes() {
 }
 
 #[test]
-fn a_single_node_backup_keeps_ranges_on_the_solo_fast_path() {
+fn a_single_node_backup_keeps_its_ranges_owned() {
     let cluster = Cluster::single_node(MAJORITY, 3);
     let range = range_of_key("key");
     let is_owned = |cluster: &Cluster| cluster.node(0).inner.logs.solo.owns(range);
