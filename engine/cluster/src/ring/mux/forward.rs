@@ -365,7 +365,8 @@ impl ReplicaMux {
                 || (!response.has_unknown_outcome()
                     && self.snapshot_may_have_skipped_request(pending)))
         {
-            // The local replica was removed, or may never apply the entry. The leader's response is final.
+            // The local replica was removed, or may never apply the entry, so stop waiting. `OutboundRequest::finish`
+            // replaces `Unknown` with the leader's response, if that has a known outcome.
             return Some(Outcome::Unknown);
         }
         let is_unreachable = |node| self.peers.unreachable.contains(node);

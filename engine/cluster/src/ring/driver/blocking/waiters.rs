@@ -216,7 +216,7 @@ pub(super) struct QueuePass<'a> {
 }
 
 impl QueuePass<'_> {
-    /// Claims an idle client for each element in this node's share of the `supply` available elements. Until it is
+    /// Claims one idle client per element of `supply` that is not reserved for an older client on another node. Until it is
     /// released, a claimed client can neither leave nor be served from another key.
     pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
         let claimed = self.waiters.update(|queues| {

@@ -170,7 +170,8 @@ fn replicas_are_created_and_destroyed_while_background_work_is_starved() {
     let (last_id, parts) = snapshot_parts(&snapshot_source(), 8, 1 << 20);
     let seeds: Vec<u64> = match std::env::var_os("TRILITH_LONG") {
         Some(_) => (0..200).collect(),
-        // Seed 0 reaches the race of the first test above, and seed 42 that of the second.
+        // Seed 0 installs a range between two that are destroyed in the same batch. Seed 42 reaches the race between an
+        // intra-L0 compaction and an unflushed memtable.
         None => vec![0, 1, 2, 3, 42],
     };
     for seed in seeds {
