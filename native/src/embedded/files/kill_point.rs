@@ -103,8 +103,9 @@ fn is_due(point: KillPoint) -> bool {
 }
 
 fn die(point: KillPoint) -> ! {
-    // Write directly to stderr, where the parent test expects this message.
-    let _result = writeln!(std::io::stderr(), "killed at {point:?}");
+    // The parent test expects this message. Standard error is unbuffered, so `writeln!` would write it in pieces, and another
+    // thread's line on standard output could come between them.
+    let _result = std::io::stderr().write_all(format!("killed at {point:?}\n").as_bytes());
     sys::kill_this_process()
 }
 
