@@ -21,6 +21,7 @@
 //!
 //! The stable API consists of the items at the crate root and the [`storage`] and [`runtime`] modules. Modules hidden
 //! from this documentation exist for the server and the npm package, and may change in any release.
+#![forbid(unsafe_code)]
 
 pub use trilith_store::{
     Batch, Contents, Db, Durability, Error, ErrorKind, Explanation, FaultyStorage, MaybeSend,

@@ -2,6 +2,7 @@
 //!
 //! The harness does not use the engine. Like a user, a test that starts a process sees only a command line, a port and a
 //! directory.
+#![forbid(unsafe_code)]
 
 pub mod client;
 pub mod cluster;

@@ -1,6 +1,7 @@
 //! Trilith's cluster layer: replication, placement, the driver that runs a node, and restore from archives.
 //!
 //! This crate serves Trilith's server and npm package, and its interface may change in any version.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(
     target_arch = "wasm32",

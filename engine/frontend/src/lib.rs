@@ -3,6 +3,7 @@
 //! The native server and the npm package both serve their clients with this crate. Each implements [`Platform`] and
 //! [`Host`], creates one [`Shared`], starts its [`lifecycle`], and runs a [`Connection`] for every client. Nothing here
 //! opens a socket or starts a task.
+#![forbid(unsafe_code)]
 #![cfg_attr(
     target_family = "wasm",
     allow(clippy::arc_with_non_send_sync, reason = "nothing is `Send` on wasm")

@@ -1,6 +1,7 @@
 //! Redis's data types, commands, protocol and file formats, on top of Trilith's storage engine.
 //!
 //! This crate is internal to Trilith's server and npm package, and its API may change in any version.
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(
     target_arch = "wasm32",

@@ -10,6 +10,7 @@
 //!    [`Client::handle`], which returns the [`HostAction`] to perform.
 //!
 //! When the client's [`clients::Outbox`] wakes the connection, the host sends the output of [`Client::deliver`].
+#![forbid(unsafe_code)]
 #![cfg_attr(
     target_arch = "wasm32",
     allow(

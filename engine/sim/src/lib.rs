@@ -14,6 +14,7 @@
 //! let report = Simulation::new(setup).run(|_| {});
 //! assert!(report.is_clean(), "{:?}", report.violations);
 //! ```
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(
     target_arch = "wasm32",

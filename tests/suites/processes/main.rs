@@ -2,6 +2,7 @@
 //! link.
 //!
 //! Each module is a suite: `cargo test -p trilith-tests --test processes kill::` runs one.
+#![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod archive;
