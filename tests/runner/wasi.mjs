@@ -8,6 +8,7 @@
 import { readFile } from 'node:fs/promises';
 import { basename } from 'node:path';
 import process from 'node:process';
+import { setFlagsFromString } from 'node:v8';
 
 // Node warns that WASI is experimental, on every run; what it does here is stable.
 process.removeAllListeners('warning');
@@ -30,6 +31,8 @@ const imports = wasi.getImportObject();
 for (const [name, call] of Object.entries(imports.wasi_snapshot_preview1)) {
   imports.wasi_snapshot_preview1[name] = (...values) => call(...values);
 }
+// Later versions inline by default. The modules are only lightly optimised, so this saves a seventh of their time.
+if (process.versions.node.startsWith('20.')) setFlagsFromString('--experimental-wasm-inlining');
 const compiled = await WebAssembly.compile(await readFile(module));
 const instance = await WebAssembly.instantiate(compiled, imports);
 
