@@ -55,6 +55,12 @@ fn after_a_crash_at_any_operation_the_file_is_the_old_one_or_the_new_one() {
     let fault_free = FaultyStorage::new();
     block_on(write_both(fault_free.clone())).unwrap();
     assert!(fault_free.count(OpKind::SettleWritten) > 2);
+    let first_only = FaultyStorage::new();
+    block_on(first_only.load()).unwrap();
+    block_on(write(&first_only, 1, 3)).unwrap();
+    let [old, new] = [&first_only, &fault_free].map(|disk| disk.bytes_of(&dump_object()).unwrap());
+    assert_eq!(generation_of(&old), (1, 3));
+    assert_eq!(generation_of(&new), (2, 25));
     let mut seen = [0; 3];
     for point in Plan::every_crash(fault_free.operations()) {
         let storage = FaultyStorage::with_plan(point.plan());
@@ -64,12 +70,11 @@ fn after_a_crash_at_any_operation_the_file_is_the_old_one_or_the_new_one() {
             .iter()
             .any(|op| op.kind == OpKind::Replace && op.failed.is_none());
         for mode in CrashMode::all(0..4) {
-            let found = storage.restart(mode).bytes_of(&dump_object());
-            match found.map(|bytes| generation_of(&bytes)) {
-                Some((1, 3)) => seen[1] += 1,
-                Some((2, 25)) => seen[2] += 1,
+            match storage.restart(mode).bytes_of(&dump_object()) {
+                Some(bytes) if bytes == old => seen[1] += 1,
+                Some(bytes) if bytes == new => seen[2] += 1,
                 None if !old_file_exists => seen[0] += 1,
-                other => panic!("{point:?}, {mode:?}: {other:?}"),
+                other => panic!("{point:?}, {mode:?}: {:?} bytes", other.map(|b| b.len())),
             }
         }
     }
