@@ -35,8 +35,9 @@ fn start(directory: &Path) -> Server {
     let options = ServerOptions::default()
         .appendfsync("no")
         .arguments(["--memory", &MEMORY_BYTES.to_string(), "--threads", "1"])
-        // Otherwise the amount of freed memory that the allocator retains depends on the machine's speed.
-        .env("MIMALLOC_PURGE_DELAY", "0")
+        // With the default, the amount of freed memory that the allocator retains depends too much on the machine's speed.
+        // With 0, page faults double the time of these tests.
+        .env("MIMALLOC_PURGE_DELAY", "5")
         .launcher(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
     options.start(&directory.join("store")).unwrap()
 }
