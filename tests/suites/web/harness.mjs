@@ -1,4 +1,4 @@
-// A browser, and a server on loopback that gives it the package and the tests. Both end with the function they are for.
+// A browser, and a server on loopback that gives it the package and the tests. Both end by themselves.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { chromium } from 'playwright-core';
+import { bundleAt } from './bundle.mjs';
 
 const HERE = path.dirname(fileURLToPath(import.meta.url));
 /** What is served, by the first part of its path. */
@@ -52,6 +53,9 @@ const ARGUMENTS = [
   `--disable-features=${DISABLED_FEATURES}`,
 ];
 
+/** A port is never used twice, because a browser would still have the storage of that origin. */
+const usedPorts = new Set();
+
 const serve = async (folders) => {
   const server = createServer(async (request, response) => {
     const { pathname } = new URL(request.url, 'http://localhost');
@@ -67,7 +71,7 @@ const serve = async (folders) => {
       }
       const file = path.join(folders[folder] ?? '', ...rest);
       if (!folders[folder] || !file.startsWith(folders[folder] + path.sep)) throw new Error('not served');
-      const body = await readFile(file);
+      const body = (await bundleAt(pathname)) ?? (await readFile(file));
       // Frames without an origin load modules only where any may.
       const headers = { 'content-type': TYPES[path.extname(file)] ?? 'text/plain', 'access-control-allow-origin': '*' };
       response.writeHead(200, headers).end(body);
@@ -76,6 +80,9 @@ const serve = async (folders) => {
     }
   });
   await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
+  const { port } = server.address();
+  if (usedPorts.has(port)) return serve(folders).finally(() => server.close());
+  usedPorts.add(port);
   return server;
 };
 
@@ -107,30 +114,74 @@ const launchFreezable = async (profile) => {
   return { context, close };
 };
 
-/** Gives `use` a browser with a fresh profile of these settings, and a server that has these folders besides. */
-const withProfile = async (start, use, { folders = {}, settings = {} } = {}) => {
-  const server = await serve({ ...FOLDERS, ...folders });
+/** Starts a browser with a fresh profile of these settings. `close` also deletes the profile. */
+const startBrowser = async (start, settings = {}) => {
   const profile = await mkdtemp(path.join(tmpdir(), 'trilith-web-'));
-  let started;
+  const deleteProfile = () => rm(profile, { recursive: true, force: true, maxRetries: 5 });
   try {
     await mkdir(path.join(profile, 'Default'));
     await writeFile(path.join(profile, 'Default/Preferences'), JSON.stringify(settings));
-    started = await start(profile);
-    return await use(new Browser(started.context, `http://localhost:${server.address().port}`));
-  } finally {
-    await started?.close();
-    server.closeAllConnections();
-    await new Promise((resolve) => server.close(resolve));
-    await rm(profile, { recursive: true, force: true, maxRetries: 5 });
+    const { context, close } = await start(profile);
+    return { context, close: () => close().finally(deleteProfile) };
+  } catch (error) {
+    await deleteProfile();
+    throw error;
   }
 };
 
-export const withBrowser = (use, folders) => withProfile(launch(HEADLESS_SHELL), use, { folders });
+/** Gives `use` the browser at a new origin, whose server has these folders besides the usual ones. */
+const atNewOrigin = async (context, use, folders = {}) => {
+  const server = await serve({ ...FOLDERS, ...folders });
+  try {
+    return await use(new Browser(context, `http://localhost:${server.address().port}`));
+  } finally {
+    server.closeAllConnections();
+    await new Promise((resolve) => server.close(resolve));
+  }
+};
+
+const withOwnBrowser = async (start, use, settings) => {
+  const { context, close } = await startBrowser(start, settings);
+  return atNewOrigin(context, use).finally(close);
+};
+
+/** Browsers that wait for the next test, each with the timer that closes it. */
+const idleBrowsers = new Map();
+const IDLE_MS = 2000;
+
+const takeIdleBrowser = () => {
+  for (const [browser, timer] of idleBrowsers) {
+    clearTimeout(timer);
+    idleBrowsers.delete(browser);
+    return browser;
+  }
+};
+
+/**
+ * Gives `use` a headless shell without tabs, at an origin that has no storage, locks or quota yet.
+ *
+ * Starting a browser takes more CPU time than most tests, so a test that passes leaves its browser to the next one.
+ */
+export const withBrowser = async (use, folders) => {
+  const browser = takeIdleBrowser() ?? (await startBrowser(launch(HEADLESS_SHELL)));
+  try {
+    const result = await atNewOrigin(browser.context, use, folders);
+    for (const page of browser.context.pages().slice(1)) await page.close();
+    idleBrowsers.set(browser, setTimeout(() => idleBrowsers.delete(browser) && browser.close(), IDLE_MS));
+    return result;
+  } catch (error) {
+    await browser.close();
+    throw error;
+  }
+};
+
+/** For tests that visit other origins, whose storage would outlive the test. */
+export const withNewBrowser = (use) => withOwnBrowser(launch(HEADLESS_SHELL), use);
 
 /** For tests of the user's settings and of security policies, which the headless shell may not apply. */
-export const withFullBrowser = (use, settings) => withProfile(launch(CHROMIUM), use, { settings });
+export const withFullBrowser = (use, settings) => withOwnBrowser(launch(CHROMIUM), use, settings);
 
-export const withFreezableBrowser = (use) => withProfile(launchFreezable, use);
+export const withFreezableBrowser = (use) => withOwnBrowser(launchFreezable, use);
 
 /** Freezes a page of such a browser. Returns the function that resumes it. */
 export const freeze = async (page) => {

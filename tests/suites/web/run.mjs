@@ -70,8 +70,7 @@ for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}
 // Their installation takes long.
 if (process.env.TRILITH_LONG) for (const [name, test] of Object.entries(bundlerTests)) await run(`bundlers: ${name}`, test);
 
-// Each file of pages has a browser of its own, and so has each test that is done from outside: what one leaves behind
-// when it fails, such as a quota, ends with its browser.
+// Each file of pages has an origin of its own, and so has each test that is done from outside.
 const files = (await readdir(new URL('page/', import.meta.url))).filter((file) => file.endsWith('.test.js'));
 for (const file of files.sort()) {
   await withBrowser(async (browser) => {

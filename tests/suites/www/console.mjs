@@ -1,7 +1,7 @@
 // Drives the console of real nodes, and checks their data with redis-cli.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { withBrowser } from '../web/harness.mjs';
+import { withNewBrowser } from '../web/harness.mjs';
 import { limitFrameRate } from './frame-rate.mjs';
 import { withNodes } from './nodes.mjs';
 
@@ -10,7 +10,7 @@ export const SETTLED_MS = 240_000;
 
 /** Gives `use` the console of the first node, of three by default. An uncaught error in the page fails the test. */
 export const withConsole = (use, options, count) =>
-  withNodes((nodes) => withBrowser(async ({ context, origin }) => {
+  withNodes((nodes) => withNewBrowser(async ({ context, origin }) => {
     const redisCli = (flag, lines) => execFileSync('redis-cli', ['-p', String(nodes[0].port), flag], { input: `${lines.join('\n')}\n`, encoding: 'utf8' });
     // redis-cli prints the duration of a slow command.
     const cli = (...lines) => redisCli('--no-raw', lines).replace(/^\([\d.]+s\)\n/gm, '').trim();

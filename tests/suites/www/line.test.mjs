@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
-import { withBrowser } from '../web/harness.mjs';
+import { withNewBrowser } from '../web/harness.mjs';
 import { withNodes } from './nodes.mjs';
 import { open, until, view, visit } from './visit.mjs';
 
@@ -31,7 +31,7 @@ const enter = async (page, line) => {
 
 /** Gives `use` the command line of a node, redis-cli for the same node, and a function that ends the page's connections. */
 const withLine = (use) =>
-  withNodes(([node]) => withBrowser(async ({ context }) => {
+  withNodes(([node]) => withNewBrowser(async ({ context }) => {
     const cli = (...lines) => execFileSync('redis-cli', ['-p', String(node.port), '--no-raw'], { input: `${lines.join('\n')}\n`, encoding: 'utf8' }).trim();
     const connections = () => [...cli('CLIENT LIST').matchAll(/\bid=(\d+) .*? name=(\S*)/g)].filter(([, , name]) => name === 'console').map(([, id]) => id);
     const reconnect = async () => {
@@ -108,7 +108,7 @@ test('what was meant for a transaction does not run once its connection is lost'
   }));
 
 test('the database holds at another node', () =>
-  withNodes(([node]) => withBrowser(async ({ context }) => {
+  withNodes(([node]) => withNewBrowser(async ({ context }) => {
     const page = await context.newPage();
     await page.goto(node.http);
     await view(page, 'Command line');

@@ -1,4 +1,4 @@
-// A visit to the application as it is built, under a path of its own, in a fresh browser.
+// A visit to the application as it is built, under a path of its own, at a new origin.
 import assert from 'node:assert/strict';
 import { withBrowser } from '../web/harness.mjs';
 import { limitFrameRate } from './frame-rate.mjs';
@@ -11,7 +11,7 @@ const PATIENCE_MS = 90_000;
 /** Gives `use` a page whose ring is open. Whatever the page throws fails the test. */
 export const visit = (use, { address = '?seed=7', ...settings } = {}) =>
   withBrowser(async ({ context, origin }) => {
-    if (!settings.hasFullFrameRate) await limitFrameRate(context);
+    const frameRateLimit = settings.hasFullFrameRate ? undefined : await limitFrameRate(context);
     const page = await context.newPage();
     const errors = [];
     page.on('pageerror', (error) => errors.push(error.message));
@@ -22,6 +22,7 @@ export const visit = (use, { address = '?seed=7', ...settings } = {}) =>
     await open(page);
     await use(page, { context, origin });
     assert.deepEqual(errors, []);
+    await frameRateLimit?.dispose();
   });
 
 export const open = (page) => page.getByRole('button', { name: /^Node 1,/ }).waitFor({ timeout: OPEN_MS });

@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process';
 import { readdir } from 'node:fs/promises';
 import { QUIET, run, withApp } from './app.mjs';
 import { counts, html, IN_PAGE, servedFrom, WITH_REDIS } from './counting.mjs';
-import { withBrowser } from '../harness.mjs';
+import { withNewBrowser } from '../harness.mjs';
 
 /** A build has only the module of the entry that the app imports. */
 const hasOneModule = async (folder) => assert.equal((await readdir(folder)).filter((name) => name.endsWith('.wasm')).length, 1);
@@ -39,7 +39,7 @@ const countsServedBy = async (folder, ...given) => {
         if (found) resolve(`${found}/`);
       });
     });
-    await withBrowser((browser) => counts(browser, url));
+    await withNewBrowser((browser) => counts(browser, url));
   } finally {
     server.kill();
   }

@@ -1,7 +1,9 @@
 // Apps as others make them: they install the packed package, keep something, are run again and find it. Those with a
 // bundler are in bundlers.mjs.
 import assert from 'node:assert/strict';
-import { run, withApp } from './app.mjs';
+import path from 'node:path';
+import { withBrowser } from '../harness.mjs';
+import { ROOT, run, withApp } from './app.mjs';
 import { html, IN_NODE, IN_PAGE, servedFrom } from './counting.mjs';
 
 const IMPORT_MAP = '<script type="importmap">{ "imports": { "trilith": "./node_modules/trilith/dist/index.js" } }</script>';
@@ -13,3 +15,17 @@ export const an_app_in_node_counts_its_runs = () =>
 
 export const an_app_without_a_bundler_counts_its_visits = () =>
   withApp([], { 'index.html': html(IMPORT_MAP), 'main.js': IN_PAGE }, servedFrom);
+
+const useOtherEntryPoints = async () => {
+  const store = await (await import('/published/memory.js')).open('plain');
+  await store.put('key', 'value');
+  const server = await (await import('/published/redis.js')).createServer('plain');
+  const { openRing } = await import('/published/ring.js');
+  return [await store.get('key'), await server.call('PING'), typeof (await openRing()).traceHash()];
+};
+
+export const the_other_entry_points_work_without_a_bundler = () =>
+  withBrowser(async (browser) => {
+    const page = await browser.tab();
+    assert.deepEqual(await page.evaluate(useOtherEntryPoints), ['value', 'PONG', 'string']);
+  }, { published: path.join(ROOT, 'web/dist') });
