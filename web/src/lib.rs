@@ -3,6 +3,8 @@
 #![doc = include_str!("../INTERFACE.md")]
 
 #[cfg(all(feature = "storage", target_arch = "wasm32"))]
+mod allocator;
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
 mod error;
 #[cfg(all(feature = "storage", target_arch = "wasm32"))]
 mod host;

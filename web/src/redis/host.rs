@@ -13,10 +13,10 @@ use trilith_frontend::{Host, Platform, Shared};
 use trilith_redis::command::{Reply, SessionCommand, Task};
 use trilith_session::clients::Origin;
 
-use super::allocator::memory_bytes;
 use super::pipe::PipeStream;
 use super::runtime::{ServerRuntime, run_now};
 use crate::WebStorage;
+use crate::allocator::memory_bytes;
 use crate::host::{global, property};
 
 #[derive(Clone)]

@@ -6,7 +6,6 @@
     reason = "the engine's interfaces take `Arc`"
 )]
 
-mod allocator;
 mod host;
 mod open;
 mod pipe;

@@ -14,7 +14,7 @@ static ALLOCATOR: HeadroomAllocator = HeadroomAllocator;
 struct HeadroomAllocator;
 
 /// The size of the module's memory.
-pub(super) fn memory_bytes() -> u64 {
+pub(crate) fn memory_bytes() -> u64 {
     core::arch::wasm32::memory_size(0) as u64 * PAGE_BYTES as u64
 }
 
