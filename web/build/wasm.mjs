@@ -4,10 +4,11 @@ import path from 'node:path';
 import { log, run, WEB } from './progress.mjs';
 import { filesIn, stampOf } from './stamp.mjs';
 
+/** Cargo keeps only the last build of the crate, and the model tests reuse the plain store's. */
 const MODULES = [
-  { directory: 'dist/wasm', flags: [] },
   { directory: 'dist/wasm-ring', flags: ['--features', 'ring', '--small'] },
   { directory: 'dist/wasm-redis', flags: ['--features', 'redis'] },
+  { directory: 'dist/wasm', flags: [] },
 ];
 const BUILDER = ['run', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--'];
 /** Tells the demo's build that the modules are not optimised. */
@@ -21,7 +22,7 @@ export const moduleFiles = () =>
 export const wasmStamp = stampOf('wasm', {
   inputs: () => [
     ...filesIn('../Cargo.toml', '../Cargo.lock', '../rust-toolchain.toml', 'Cargo.toml', 'src', 'package-lock.json'),
-    ...filesIn('../.cargo', 'build/Cargo.toml', 'build/Cargo.lock', 'build/src', 'build/wasm.mjs'),
+    ...filesIn('../.cargo', 'build/Cargo.toml', 'build/Cargo.lock', 'build/src', 'build/wasm.mjs', 'build/wasm-opt.cjs'),
     ...filesIn('../engine').filter((file) => /\/(src\/|Cargo\.toml$|build\.rs$)/.test(file)),
   ],
   outputs: moduleFiles,

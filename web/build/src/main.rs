@@ -198,7 +198,6 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
 
 fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
     let before = fs::metadata(module)?.len();
-    // Avoid the link in `node_modules/.bin`: Windows cannot execute it, and `--no-bin-links` omits it.
     let tool = web.join("node_modules/binaryen/bin/wasm-opt");
     if !tool.exists() {
         return Err(format!("{} is missing; run npm ci in web first", tool.display()).into());
@@ -206,7 +205,7 @@ fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
     println!("optimising {} with wasm-opt", module.display());
     let optimised = module.with_extension("opt");
     let status = Command::new("node")
-        .arg(&tool)
+        .arg(web.join("build/wasm-opt.cjs"))
         .args(WASM_OPT_FLAGS)
         .args(extra_flags)
         .arg(module)
