@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
+import { setFlagsFromString } from 'node:v8';
 
 const NODE_MODULES = new URL('../../../../web/node_modules/', import.meta.url);
 const CLANG = new URL('@yowasp/clang/', NODE_MODULES);
@@ -51,6 +52,8 @@ const readSources = (directory) => {
 
 /** Returns an archive for each target OS. Under WASI, Rust links libc; otherwise the archive contains the parts in use. */
 const compile = async (sources) => {
+  // Optimising Clang takes V8 longer than running it, so only its hottest functions are worth it.
+  setFlagsFromString('--wasm-tiering-budget=500000000');
   const { runClang, runLLVM } = await import(new URL('gen/bundle.js', CLANG));
   const units = Object.keys(sources).filter((name) => name.endsWith('.c'));
   const objects = await runClang(['clang', ...FLAGS, '-c', ...units], sources);
