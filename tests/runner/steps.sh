@@ -274,7 +274,8 @@ web_node() {
 # abstract-level's own suite. It reports thousands of assertions, which are not counted as tests.
 web_level() {
   cd tests/suites/web
-  node adapters/level.test.cjs files | sed '/^ok /d; s/^# //'
+  # Its thousand stores cause hundreds of major collections, which cost less when they are not incremental.
+  node --no-incremental-marking adapters/level.test.cjs files | sed '/^ok /d; s/^# //'
 }
 
 # Apps with bundlers, and the suites of stores that the package can replace: they are slow or install a lot.
