@@ -11,7 +11,7 @@ const complete = (transaction) =>
   new Promise((resolve, reject) => Object.assign(transaction, { oncomplete: resolve, onabort: () => reject(transaction.error) }));
 
 const trilith = (options) => async (name) => {
-  const { open } = await import(/* @vite-ignore */ new URL('/web/dist/index.js', location.href).href);
+  const { open } = await import(/* @vite-ignore */ new URL('/published/index.js', location.href).href);
   const store = await open(name, { values: 'bytes', ...options });
   return {
     put: (key, value) => store.put(key, value),

@@ -5,7 +5,7 @@
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from '../../../web/node_modules/esbuild/lib/main.js';
-import { withBrowser } from '../../suites/web/harness.mjs';
+import { withNewBrowser } from '../../suites/web/harness.mjs';
 
 const RUNS = Number(process.env.RUNS ?? 3);
 const HERE = path.dirname(fileURLToPath(import.meta.url));
@@ -17,7 +17,7 @@ const median = (numbers) => [...numbers].sort((a, b) => a - b)[numbers.length >>
 
 const runs = [];
 for (let run = 0; run < RUNS; run++) {
-  await withBrowser(async (browser) => {
+  await withNewBrowser(async (browser) => {
     const page = await browser.tab();
     const names = await page.evaluate(async () => (await import('/speed/dist/page.js')).names);
     const chosen = names.filter((name) => words.length === 0 || words.some((word) => name.includes(word)));
@@ -33,7 +33,7 @@ for (let run = 0; run < RUNS; run++) {
       found[name] = { put: median(puts[name]), ...others };
     }
     runs.push(found);
-  }, { speed: HERE });
+  }, { speed: HERE, published: path.join(HERE, '../../../web/dist') });
 }
 
 const shown = (number) => (number === undefined ? '' : Number(number.toPrecision(3)).toLocaleString('en'));

@@ -140,9 +140,9 @@ const atNewOrigin = async (context, use, folders = {}) => {
   }
 };
 
-const withOwnBrowser = async (start, use, settings) => {
+const withOwnBrowser = async (start, use, { folders, settings } = {}) => {
   const { context, close } = await startBrowser(start, settings);
-  return atNewOrigin(context, use).finally(close);
+  return atNewOrigin(context, use, folders).finally(close);
 };
 
 /** Browsers that wait for the next test, each with the timer that closes it. */
@@ -166,7 +166,9 @@ export const withBrowser = async (use, folders) => {
   const browser = takeIdleBrowser() ?? (await startBrowser(launch(HEADLESS_SHELL)));
   try {
     const result = await atNewOrigin(browser.context, use, folders);
-    for (const page of browser.context.pages().slice(1)) await page.close();
+    const [blank, ...tabs] = browser.context.pages();
+    assert.ok(blank, 'the browser has exited');
+    for (const tab of tabs) await tab.close();
     idleBrowsers.set(browser, setTimeout(() => idleBrowsers.delete(browser) && browser.close(), IDLE_MS));
     return result;
   } catch (error) {
@@ -175,11 +177,11 @@ export const withBrowser = async (use, folders) => {
   }
 };
 
-/** For tests that visit other origins, whose storage would outlive the test. */
-export const withNewBrowser = (use) => withOwnBrowser(launch(HEADLESS_SHELL), use);
+/** A headless shell that is not shared: for measurements, and for tests that visit other origins or catch their failures. */
+export const withNewBrowser = (use, folders) => withOwnBrowser(launch(HEADLESS_SHELL), use, { folders });
 
 /** For tests of the user's settings and of security policies, which the headless shell may not apply. */
-export const withFullBrowser = (use, settings) => withOwnBrowser(launch(CHROMIUM), use, settings);
+export const withFullBrowser = (use, settings) => withOwnBrowser(launch(CHROMIUM), use, { settings });
 
 export const withFreezableBrowser = (use) => withOwnBrowser(launchFreezable, use);
 

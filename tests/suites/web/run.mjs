@@ -1,6 +1,6 @@
 // Runs the tests and counts them, see README.md.
 import { readdir } from 'node:fs/promises';
-import { withBrowser, withFreezableBrowser, withFullBrowser } from './harness.mjs';
+import { withBrowser, withFreezableBrowser, withFullBrowser, withNewBrowser } from './harness.mjs';
 import * as buildTests from './apps/build.mjs';
 import * as bundlerTests from './apps/bundlers.mjs';
 import * as appTests from './apps/plain.mjs';
@@ -70,10 +70,10 @@ for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}
 // Their installation takes long.
 if (process.env.TRILITH_LONG) for (const [name, test] of Object.entries(bundlerTests)) await run(`bundlers: ${name}`, test);
 
-// Each file of pages has an origin of its own, and so has each test that is done from outside.
+// Each file of pages has a browser of its own, so that what a failed test leaves behind ends with it.
 const files = (await readdir(new URL('page/', import.meta.url))).filter((file) => file.endsWith('.test.js'));
 for (const file of files.sort()) {
-  await withBrowser(async (browser) => {
+  await withNewBrowser(async (browser) => {
     const names = await browser.namesIn(file);
     for (const name of names) await run(`${file.replace('.test.js', '')}: ${name}`, () => browser.runInPage(file, name));
   });

@@ -19,7 +19,8 @@ export const an_app_without_a_bundler_counts_its_visits = () =>
 const useOtherEntryPoints = async () => {
   const store = await (await import('/published/memory.js')).open('plain');
   await store.put('key', 'value');
-  const server = await (await import('/published/redis.js')).createServer('plain');
+  // OPFS requires the worker. With IndexedDB, the server would run in the page if the worker failed to load.
+  const server = await (await import('/published/redis.js')).createServer('plain', { storage: 'opfs' });
   const { openRing } = await import('/published/ring.js');
   return [await store.get('key'), await server.call('PING'), typeof (await openRing()).traceHash()];
 };
