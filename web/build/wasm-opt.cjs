@@ -1,7 +1,7 @@
 // Runs wasm-opt from the npm package `binaryen`, with this program's arguments.
 //
 // That build looks up most calls in a sparse array, which V8 stores as a hash table. Allocating the array up front saves
-// a sixth of the time. If a later version has no such array, it runs unchanged.
+// an eighth of the time. If a later version has no such array, it runs unchanged.
 const { readFileSync } = require('node:fs');
 const path = require('node:path');
 const { compileFunction } = require('node:vm');

@@ -36,7 +36,7 @@ fn start(directory: &Path) -> Server {
         .appendfsync("no")
         .arguments(["--memory", &MEMORY_BYTES.to_string(), "--threads", "1"])
         // With the default, the amount of freed memory that the allocator retains depends too much on the machine's speed.
-        // With 0, page faults double the time of these tests.
+        // With 0, page faults make these tests take over half as long again.
         .env("MIMALLOC_PURGE_DELAY", "5")
         .launcher(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
     options.start(&directory.join("store")).unwrap()
