@@ -31,7 +31,7 @@ const imports = wasi.getImportObject();
 for (const [name, call] of Object.entries(imports.wasi_snapshot_preview1)) {
   imports.wasi_snapshot_preview1[name] = (...values) => call(...values);
 }
-// Later versions inline by default. The modules are only lightly optimised, so this saves a seventh of their time.
+// The modules are only lightly optimised, so inlining saves a seventh of their time. V8's flags differ between versions.
 if (process.versions.node.startsWith('20.')) setFlagsFromString('--experimental-wasm-inlining');
 const compiled = await WebAssembly.compile(await readFile(module));
 const instance = await WebAssembly.instantiate(compiled, imports);
