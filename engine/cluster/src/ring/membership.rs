@@ -142,7 +142,7 @@ impl Configuration {
     }
 
     /// Iterates over all members. A voter on both sides appears twice.
-    fn iter_members(&self) -> impl Iterator<Item = Member> {
+    pub(crate) fn iter_members(&self) -> impl Iterator<Item = Member> {
         let voters = self.voter_sets().flat_map(|side| &side.members);
         voters.chain(&self.learners).copied()
     }

@@ -144,8 +144,7 @@ impl ClusterMap {
 
     /// The nodes that should hold a range, the preferred leader first.
     pub fn holders(&self, range: RangeId) -> &[NodeId] {
-        let mut rows = self.table.rows();
-        rows.nth(range as usize).unwrap_or_default()
+        self.table.row(range).unwrap_or_default()
     }
 
     /// Returns the target nodes and the quorums of a range, which may be the meta range. Nodes after the first N are

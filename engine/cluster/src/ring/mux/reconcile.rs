@@ -208,13 +208,14 @@ impl ReplicaMux {
         if map.rebalancing.paused {
             return Vec::new();
         }
-        let moving = self.progress().moving + self.peers.other_shard_moves;
+        let led = || self.replicas().filter(|replica| replica.is_leader());
+        let moving = led().filter(|replica| is_moving(map, replica)).count();
         let mut available = usize::from(map.rebalancing.max_concurrent)
-            .saturating_sub(moving)
+            .saturating_sub(moving + self.peers.other_shard_moves)
             .min(self.pacer.available_moves());
         let mut started = 0;
         let mut changes = Vec::new();
-        for replica in self.replicas().filter(|replica| replica.is_leader()) {
+        for replica in led() {
             let (target, quorum) = map.target_placement(replica.id());
             let caught_up = |node| replica.has_caught_up(node);
             let change = mover::next_change(replica.configuration(), &target, quorum, caught_up);

@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeId;
+use crate::ring::ids::RangeId;
 use trilith_redis::slot::{RANGE_COUNT, SLOTS};
 use trilith_store::sorted::sort_cold;
 use trilith_store::{Error, ErrorKind, Result};
@@ -87,6 +88,11 @@ impl Table {
     /// Iterates over the nodes that hold each range, preferred leader first.
     pub fn rows(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
         self.rows.iter().map(Vec::as_slice)
+    }
+
+    /// The nodes that hold a range, preferred leader first.
+    pub(crate) fn row(&self, range: RangeId) -> Option<&[NodeId]> {
+        self.rows.get(range as usize).map(Vec::as_slice)
     }
 
     /// The range of a slot. Slots are counted modulo [`SLOTS`].

@@ -167,9 +167,10 @@ impl Replica {
     /// expired.
     pub(super) fn leave_when_drained(&mut self) {
         let configuration = self.log.configuration();
-        let is_removed = configuration.member(self.me.node) != Some(self.me);
-        let is_committed = self.log.config_index() <= self.failover_safe_index();
-        if !is_removed || !is_committed || self.commit < self.term_start() {
+        if configuration.member(self.me.node) == Some(self.me)
+            || self.failover_safe_index() < self.log.config_index()
+            || self.commit < self.term_start()
+        {
             return;
         }
         let now_ms = self.now.monotonic_ms;
@@ -253,12 +254,13 @@ impl Replica {
 
     /// Sends removal notices to the members that a committed change has removed.
     pub(super) fn notify_removed_members(&mut self) {
+        let has_notices = (self.leadership()).is_some_and(|it| !it.removal_notices.is_empty());
+        if !has_notices || self.log.configuration().is_joint() {
+            return;
+        }
         let Some(at) = self.failover_safe_configuration_id() else {
             return;
         };
-        if self.log.configuration().is_joint() {
-            return;
-        }
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };

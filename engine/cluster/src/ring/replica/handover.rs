@@ -230,7 +230,7 @@ impl Replica {
     pub(super) fn check_leader_placement(&mut self) {
         let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.max_skew_ms);
         let last = self.log.last().index;
-        let configuration = self.log.configuration().clone();
+        let configuration = self.log.configuration();
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };

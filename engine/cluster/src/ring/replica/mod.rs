@@ -284,6 +284,12 @@ impl Replica {
 
     /// Emits the log records and messages that have accumulated since the last flush.
     pub fn flush(&mut self, now: Now, out: &mut Vec<Effect>) {
+        // Most of a follower's inputs are ticks and heartbeats, which leave nothing to emit.
+        let has_output =
+            self.is_leader() || !self.records.is_empty() || self.reads.has_unsent_batch();
+        if !has_output && now == self.now {
+            return;
+        }
         self.run_at(now, out, |replica| {
             replica.emit_records();
             replica.replicate();

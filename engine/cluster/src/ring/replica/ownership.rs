@@ -63,10 +63,6 @@ impl Replica {
     /// Grants the driver ownership of the log, if the replica is the only member and is idle. Until the ownership is
     /// [reclaimed](Self::reclaim), the replica must receive only ticks, reads, flushes and changes of the storage's state.
     pub fn grant(&mut self, now: Now) -> Option<Ownership> {
-        self.with_checks(|replica| replica.try_grant(now))
-    }
-
-    fn try_grant(&mut self, now: Now) -> Option<Ownership> {
         if !self.can_read_without_quorum_check() || !self.log.configuration().learners.is_empty() {
             return None;
         }

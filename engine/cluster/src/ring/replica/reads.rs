@@ -79,6 +79,11 @@ impl ClientReads {
         (awaits_apply, !self.awaiting_index.is_empty())
     }
 
+    /// Whether the next flush has a read index request to send.
+    pub(super) fn has_unsent_batch(&self) -> bool {
+        self.unsent_token.is_some()
+    }
+
     /// Completes the reads whose index has been applied.
     pub(super) fn on_applied(&mut self, applied: Index, out: &mut Vec<Effect>) {
         while let Some((&index, _)) = self.awaiting_apply.first_key_value()

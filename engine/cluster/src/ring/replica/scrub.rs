@@ -140,15 +140,15 @@ impl Replica {
 
     /// Compares the digests, once all have arrived or the deadline has passed.
     pub(super) fn compare_digests(&mut self) {
-        let members = self.log.configuration().members();
+        let configuration = self.log.configuration();
         let now_ms = self.now.monotonic_ms;
         let me = self.me.node;
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
         let is_complete = |scrub: &mut ScrubDigests| {
-            let has_reported = |member: &Member| scrub.digests.contains_key(&member.node);
-            scrub.deadline_ms <= now_ms || members.iter().all(has_reported)
+            let has_reported = |member: Member| scrub.digests.contains_key(&member.node);
+            scrub.deadline_ms <= now_ms || configuration.iter_members().all(has_reported)
         };
         let Some(ScrubDigests {
             at, digests, next, ..
@@ -162,8 +162,9 @@ impl Replica {
         let count_of = |digest: u64| digests.values().filter(|&&other| other == digest).count();
         let has_majority = |digest: &u64| 2 * count_of(*digest) > digests.len();
         let majority = digests.values().copied().find(has_majority);
-        let Some(correct) = majority.or((members.len() < 3).then_some(own)) else {
-            if digests.len() == members.len() {
+        let member_count = configuration.members().len();
+        let Some(correct) = majority.or((member_count < 3).then_some(own)) else {
+            if digests.len() == member_count {
                 self.emit_event(Event::ScrubInconclusive { at });
                 self.scrubs.from = next;
             }

@@ -171,11 +171,11 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
         replica.commit <= replica.appends.stored(),
         "a leader has stored what it has committed",
     )?;
-    let members = log.configuration().members();
-    let others = members.iter().filter(|member| member.node != me);
-    let followers = leadership.followers.values();
+    let others = || (log.configuration().iter_members()).filter(|member| member.node != me);
+    let is_other = |follower: &FollowerProgress| others().any(|member| member == follower.member);
     require(
-        others.eq(followers.map(|follower| &follower.member)),
+        others().all(|member| leadership.progress(member).is_some())
+            && leadership.followers.values().all(is_other),
         "a leader tracks exactly the other members",
     )?;
     require(
