@@ -172,10 +172,10 @@ fn check_leader(replica: &Replica, leadership: &Leadership) -> Check {
         "a leader has stored what it has committed",
     )?;
     let others = || (log.configuration().iter_members()).filter(|member| member.node != me);
-    let is_other = |follower: &FollowerProgress| others().any(|member| member == follower.member);
+    let is_other = |&node| others().any(|member| member.node == node);
     require(
         others().all(|member| leadership.progress(member).is_some())
-            && leadership.followers.values().all(is_other),
+            && leadership.followers.keys().all(is_other),
         "a leader tracks exactly the other members",
     )?;
     require(

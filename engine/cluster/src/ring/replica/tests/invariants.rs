@@ -74,6 +74,10 @@ fn a_corrupted_leader_is_detected() {
     check("other members", |it| {
         leadership(it).followers.remove(&NodeId(FOLLOWER));
     });
+    check("other members", |it| {
+        let duplicate = FollowerProgress::new(progress(it).member, 1);
+        leadership(it).followers.insert(NodeId(99), duplicate);
+    });
     check("pending change", |it| leadership(it).change = Some((9, 1)));
     check("their sum", |it| leadership(it).writes.bytes += 1);
     check("read-only store", |it| it.is_read_only = true);
