@@ -3,6 +3,7 @@
 use super::cluster::is_strong;
 use super::faults::{Fault, FaultKind};
 use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::meta::ReadMode;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_redis::Mode;
 use trilith_store::db::Sync;
@@ -32,6 +33,8 @@ pub struct Setup {
     pub nodes: usize,
     /// N, W and R.
     pub quorum: Quorum,
+    /// How leaders confirm reads. With leases, the monotonic clocks of the initial machines also drift apart.
+    pub reads: ReadMode,
     /// The number of ranges, in cluster mode.
     pub range_count: u32,
     /// The kinds of faults to inject.
@@ -73,6 +76,7 @@ impl Default for Setup {
             duration_ms: 20_000,
             nodes: 5,
             quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::SINGLE),
+            reads: ReadMode::Quorum,
             range_count: 8,
             faults: Vec::new(),
             beyond_guarantees: false,
@@ -171,6 +175,9 @@ impl Setup {
         }
         if self.mode == Mode::Standalone {
             line.push_str(" --mode standalone");
+        }
+        if self.reads == ReadMode::Lease {
+            line.push_str(" --reads lease");
         }
         if self.warm_restarts {
             line.push_str(" --warm");

@@ -18,6 +18,7 @@ use super::report::Report;
 use super::setup::{Scenario, Setup};
 use super::transactions::Transactions;
 use trilith_cluster::ring::driver::{DriverOptions, HealthOptions, StartMode};
+use trilith_cluster::ring::meta::{Proposal, ReadMode};
 use trilith_cluster::ring::mux::Packet;
 use trilith_cluster::ring::{META, NodeId, replica};
 use trilith_redis::command::{Command, Reply};
@@ -124,6 +125,15 @@ pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
     }
 }
 
+/// Switches to lease reads, and lets the monotonic clocks drift apart by up to the 1% that the manual allows.
+fn enable_leases(cluster: &mut Cluster<Simulation>) {
+    for machine in &cluster.machines {
+        let drift_ppm = [-4_950, 0, 4_950][cluster.random.index(3)];
+        machine.process.start_monotonic_drift(drift_ppm);
+    }
+    cluster.propose(Proposal::Reads(ReadMode::Lease));
+}
+
 impl Simulation {
     /// Creates a simulation at its starting point.
     ///
@@ -151,6 +161,9 @@ impl Simulation {
         cluster
             .bootstrap(setup.nodes as u32, setup.quorum, ranges)
             .expect("disks have no faults yet, and the ranges divide the ring");
+        if setup.reads == ReadMode::Lease {
+            enable_leases(&mut cluster);
+        }
         let clients = Clients::new(&setup, &mut cluster);
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
         let transactions = Transactions::new(&setup, clients.workload.keys(), &mut cluster);

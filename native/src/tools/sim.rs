@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
+use trilith_cluster::ring::meta::ReadMode;
 use trilith_cluster::ring::replica::Mutation;
 use trilith_cluster::ring::{Mode, Quorum};
 use trilith_sim::live::{Ring, Script, Verdict};
@@ -56,6 +57,10 @@ pub struct SimArgs {
     /// Read quorum.
     #[arg(long, default_value_t = 2)]
     pub r: u8,
+
+    /// How leaders confirm reads: `quorum` or `lease`. With leases, the nodes' monotonic clocks drift apart by 1%.
+    #[arg(long, default_value = "quorum", value_name = "MODE")]
+    pub reads: ReadMode,
 
     /// Number of ranges, in cluster mode.
     #[arg(long, alias = "arcs", value_name = "RANGES")]
@@ -182,6 +187,7 @@ impl SimArgs {
             duration_ms: (self.seconds * 1000.0) as u64,
             nodes: self.nodes,
             quorum: Quorum::new(self.n, self.w, self.r).map_err(|error| error.to_string())?,
+            reads: self.reads,
             range_count: self.ranges,
             faults,
             beyond_guarantees: self.beyond,

@@ -5,6 +5,7 @@ mod combined;
 mod eviction;
 mod growth;
 mod health;
+mod leases;
 mod quorums;
 mod regressions;
 mod single_node;

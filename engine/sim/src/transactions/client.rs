@@ -42,7 +42,7 @@ pub(super) struct Client {
 
 impl Client {
     pub(super) fn now_us(&self) -> u64 {
-        self.process.monotonic().as_micros() as u64
+        self.process.now().as_micros() as u64
     }
 
     /// Chooses how to send the next transaction.

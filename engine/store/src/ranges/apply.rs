@@ -322,6 +322,11 @@ impl<S: Storage, R: Runtime, M: Machine> ApplyGuard<'_, S, R, Ranges<M>> {
         Ok(count)
     }
 
+    /// Returns the state that the next entry will read.
+    pub fn state(&mut self) -> impl Records {
+        RecordReader::new(self.core(), self.applier().writer.seq())
+    }
+
     /// Applies a range's next entry as a single put of a precomputed value.
     pub fn apply_put(&mut self, range: u32, entry: &Entry, key: &[u8], value: &[u8]) -> Result<()> {
         let mut batch = ActiveBatch::begin(self.core(), self.applier());

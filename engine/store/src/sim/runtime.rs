@@ -74,6 +74,8 @@ struct State {
     polls_at_last_tick: u64,
     process_count: u32,
     wall_skew_ms: SortedMap<u32, i64>,
+    /// The processes whose monotonic clocks drift: since when, and by how many parts per million.
+    monotonic_drift: SortedMap<u32, (Duration, i32)>,
     /// Processes whose tasks are not scheduled.
     paused: SortedSet<u32>,
     /// Kinds of work that are not scheduled, by process.
@@ -129,6 +131,7 @@ impl TestRuntime {
             polls_at_last_tick: 0,
             process_count: 0,
             wall_skew_ms: SortedMap::new(),
+            monotonic_drift: SortedMap::new(),
             paused: SortedSet::new(),
             starved: SortedSet::new(),
             parked: SortedSet::new(),
@@ -226,6 +229,21 @@ impl TestRuntime {
         let mut state = self.inner.state.lock();
         let skew_ms = state.wall_skew_ms.entry(self.process).or_default();
         *skew_ms = skew_ms.saturating_add(by_ms);
+    }
+
+    /// Makes this process's monotonic clock run fast or slow from now on. Only the first call counts. Sleeps are not affected.
+    pub fn start_monotonic_drift(&self, parts_per_million: i32) {
+        let mut state = self.inner.state.lock();
+        let drift = (state.now, parts_per_million);
+        state
+            .monotonic_drift
+            .entry(self.process)
+            .or_insert_with(|| drift);
+    }
+
+    /// Returns the virtual time, which is the same for all processes.
+    pub fn now(&self) -> Duration {
+        self.inner.state.lock().now
     }
 
     /// Returns a digest of all scheduling decisions so far. Identical runs have the same digest.
@@ -417,7 +435,13 @@ impl fmt::Debug for TestRuntime {
 
 impl Runtime for TestRuntime {
     fn monotonic(&self) -> Duration {
-        self.inner.state.lock().now
+        let state = self.inner.state.lock();
+        match state.monotonic_drift.get(&self.process) {
+            Some(&(since, ppm)) => {
+                since + (state.now - since) * 1_000_000_u32.saturating_add_signed(ppm) / 1_000_000
+            }
+            None => state.now,
+        }
     }
 
     fn wall_ms(&self) -> u64 {

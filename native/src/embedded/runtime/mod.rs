@@ -12,7 +12,7 @@ use std::future::Future;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use trilith::runtime::UrgencyGuard;
 use trilith::{Runtime, Work};
@@ -49,7 +49,7 @@ impl Default for Threads {
 }
 
 struct Shared {
-    start_time: Instant,
+    start_time: Duration,
     timer: Arc<Timer>,
     flush: Pool,
     compaction: Pool,
@@ -70,7 +70,7 @@ impl NativeRuntime {
     /// Creates a runtime with the given thread counts. A count of 0 is treated as 1.
     pub fn with_threads(threads: Threads) -> Self {
         Self(Arc::new(Shared {
-            start_time: Instant::now(),
+            start_time: sys::uptime(),
             timer: Arc::default(),
             flush: Pool::paced("trilith-flush", threads.flush),
             compaction: Pool::background("trilith-compact", threads.compaction),
@@ -123,7 +123,8 @@ impl Default for NativeRuntime {
 
 impl Runtime for NativeRuntime {
     fn monotonic(&self) -> Duration {
-        self.0.start_time.elapsed()
+        // Unlike `Instant`, this clock runs while the machine is suspended, which leases rely on.
+        sys::uptime().saturating_sub(self.0.start_time)
     }
 
     fn wall_ms(&self) -> u64 {
@@ -189,6 +190,7 @@ mod tests {
     use std::sync::mpsc;
     use std::task::{Context, Wake, Waker};
     use std::thread;
+    use std::time::Instant;
 
     use super::*;
     use crate::block_on;

@@ -106,6 +106,13 @@ pub(crate) fn boot_id() -> Option<u128> {
     u128::from_str_radix(&text.trim().replace('-', ""), 16).ok()
 }
 
+/// Returns the time since an arbitrary start, including any time for which the machine was suspended.
+#[inline]
+pub(crate) fn uptime() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    Duration::try_from(time).unwrap_or_default()
+}
+
 /// Returns milliseconds since the Unix epoch, as of the last timer tick. Takes only a few nanoseconds.
 pub(crate) fn coarse_wall_ms() -> u64 {
     use rustix::time::{ClockId, clock_gettime};

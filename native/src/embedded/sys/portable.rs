@@ -25,6 +25,21 @@ pub(crate) fn boot_id() -> Option<u128> {
     None
 }
 
+/// Returns the time since an arbitrary start. On macOS, this clock runs during sleep, and `Instant` does not.
+#[cfg(unix)]
+pub(crate) fn uptime() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
+    Duration::try_from(time).unwrap_or_default()
+}
+
+/// Returns the time since an arbitrary start. On Windows, `Instant` runs during sleep.
+#[cfg(not(unix))]
+pub(crate) fn uptime() -> Duration {
+    static START: std::sync::LazyLock<std::time::Instant> =
+        std::sync::LazyLock::new(std::time::Instant::now);
+    START.elapsed()
+}
+
 /// Milliseconds since the Unix epoch.
 pub(crate) fn coarse_wall_ms() -> u64 {
     use std::time::SystemTime;

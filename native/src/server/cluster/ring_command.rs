@@ -126,6 +126,10 @@ fn parse_proposal(name: &str, args: &[Bytes], view: &View) -> Result<Proposal, R
             let seconds: u32 = parse_number(seconds)?;
             Ok(Proposal::ReplaceAfter(1000 * u64::from(seconds)))
         }
+        ("reads", [mode]) => match String::from_utf8_lossy(mode).parse() {
+            Ok(mode) => Ok(Proposal::Reads(mode)),
+            Err(cause) => Err(rejection(format!("invalid read mode: {cause}"))),
+        },
         ("moving", args) => parse_move_settings(args, map.rebalancing).map(Proposal::MoveSettings),
         _ => Err(Reply::SYNTAX),
     }

@@ -4,7 +4,7 @@
 use serde::Serialize;
 use trilith_cluster::ring::driver::{RangeStatus, View};
 use trilith_cluster::ring::health::Condition;
-use trilith_cluster::ring::meta::{ClusterMap, MemberInfo, MoveSettings};
+use trilith_cluster::ring::meta::{ClusterMap, MemberInfo, MoveSettings, ReadMode};
 use trilith_cluster::ring::placement::State;
 use trilith_cluster::ring::{Mode, NodeId, Quorum, RangeId};
 
@@ -26,6 +26,7 @@ struct Status {
     progress: ProgressStatus,
     /// The setting of RING REPLACE-AFTER; 0 if it is off.
     replace_after_s: u64,
+    reads: ReadMode,
     #[serde(flatten)]
     health: NodeHealth,
     /// This node's clock, in milliseconds since the Unix epoch.
@@ -136,6 +137,7 @@ pub fn status(view: &View, topology: &Topology<'_>, health: NodeHealth) -> Strin
             sent_bytes: view.progress.sent_bytes,
         },
         replace_after_s: map.map_or(0, |map| map.replacements.after_ms / 1000),
+        reads: map.map(|map| map.reads).unwrap_or_default(),
         health,
         clock_ms: unix_time_ms(),
     })

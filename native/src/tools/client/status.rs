@@ -5,6 +5,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use trilith_cluster::ring::meta::ReadMode;
 use trilith_cluster::ring::{Mode, Quorum};
 
 use super::id::{Id, RangeName, digits_needed};
@@ -31,6 +32,9 @@ pub struct Status {
     /// The delay after which a dead member is replaced; 0 if that is off. Older versions have no such setting.
     #[serde(default)]
     pub replace_after_s: Option<u64>,
+    /// How leaders confirm strong reads. Older versions have no such setting.
+    #[serde(default)]
+    pub reads: Option<ReadMode>,
     /// The name of the node's condition. Older versions report none, and later ones may report other names.
     #[serde(default)]
     pub condition: Option<String>,

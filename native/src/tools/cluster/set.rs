@@ -1,11 +1,13 @@
-//! `trilith cluster set`: changes N, W, R and replace-after.
+//! `trilith cluster set`: changes N, W, R, the read mode and replace-after.
 
 use serde_json::json;
+use trilith_cluster::ring::meta::ReadMode;
 
 use super::args::{ConnectArgs, WaitArgs};
 use super::replace_after::{self, Delay};
 use super::wait::await_convergence;
 use super::{Output, guarantees, notice, redundancy};
+use crate::tools::client::ClusterClient;
 use crate::tools::client::status::{QuorumSizes, Status};
 use crate::tools::error::CliError;
 
@@ -13,7 +15,7 @@ use crate::tools::error::CliError;
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetArgs {
     /// Replication factor: number of replicas of each range (1-9).
-    #[arg(long, required_unless_present_any = ["w", "r", "replace_after"])]
+    #[arg(long, required_unless_present_any = ["w", "r", "reads", "replace_after"])]
     pub n: Option<u8>,
 
     /// Write quorum: replicas that must store a write before it is acknowledged (1-N).
@@ -23,6 +25,11 @@ pub struct SetArgs {
     /// Read quorum (1-N); reads are linearizable if W + R > N.
     #[arg(long)]
     pub r: Option<u8>,
+
+    /// How a leader rules out a newer one before a read: `quorum` asks other replicas, and `lease` saves that round trip by
+    /// assuming that the members' clocks keep running, at nearly the same rate.
+    #[arg(long, value_name = "MODE")]
+    pub reads: Option<ReadMode>,
 
     /// Remove a member that has been unreachable for this long, such as 10m, and rebuild its replicas on the others; or
     /// `off`. Needs more than N members.
@@ -61,8 +68,8 @@ pub fn set(args: &SetArgs) -> Result<Output, CliError> {
 fn set_with(args: &SetArgs, notify: impl FnOnce(&str, bool)) -> Result<Output, CliError> {
     let cluster = args.connect.client();
     let status = cluster.status()?;
-    if let (Some(delay), [None, None, None]) = (args.replace_after, [args.n, args.w, args.r]) {
-        return replace_after::set(&cluster, &status, delay);
+    if [args.n, args.w, args.r] == [None; 3] {
+        return set_policies(args, &cluster, &status);
     }
     let current = status.quorum;
     let requested = QuorumSizes {
@@ -85,13 +92,12 @@ fn set_with(args: &SetArgs, notify: impl FnOnce(&str, bool)) -> Result<Output, C
     let summary = format!("{requested}\nConsistency: {consistency}\nFault tolerance: {tolerance}");
     let before = current.validate().ok();
     notify(&summary, guarantees::weakens_durability(before, quorum));
-    // Set replace-after first, because older versions reject it.
+    // Set the policies first, because older versions reject them.
     let planned = Status {
         quorum: requested,
         ..status.clone()
     };
-    let set_delay = |delay| replace_after::set(&cluster, &planned, delay);
-    let delay_output = args.replace_after.map(set_delay).transpose()?;
+    let policies = set_policies(args, &cluster, &planned)?;
     let [n, w, r] = [requested.n, requested.w, requested.r].map(|number| number.to_string());
     let operation = format!("setting {requested}");
     cluster.execute(&["RING", "QUORUM", &n, &w, &r], &operation)?;
@@ -103,13 +109,56 @@ fn set_with(args: &SetArgs, notify: impl FnOnce(&str, bool)) -> Result<Output, C
         }
         None => format!("{requested} is configured; the ranges switch to it in the background.\n"),
     };
-    text.extend(delay_output.as_ref().map(|output| output.text.as_str()));
-    let mut json = delay_output.map_or_else(|| json!({}), |output| output.json);
+    text.push_str(&policies.text);
+    let mut json = policies.json;
     json["quorum"] = json!(requested);
     json["done"] = json!(!args.wait.no_wait);
     json["promise"] = json!(consistency);
     json["price"] = json!(tolerance);
     Ok(Output { text, json })
+}
+
+/// Changes the settings other than the quorums.
+fn set_policies(
+    args: &SetArgs,
+    cluster: &ClusterClient,
+    status: &Status,
+) -> Result<Output, CliError> {
+    let mut output = match args.replace_after {
+        Some(delay) => replace_after::set(cluster, status, delay)?,
+        None => Output {
+            text: String::new(),
+            json: json!({}),
+        },
+    };
+    if let Some(mode) = args.reads {
+        output.text.push_str(set_reads(cluster, status, mode)?);
+        output.json["reads"] = json!(mode);
+    }
+    Ok(output)
+}
+
+/// Sets the read mode, and returns a description of its effect.
+fn set_reads(
+    cluster: &ClusterClient,
+    status: &Status,
+    mode: ReadMode,
+) -> Result<&'static str, CliError> {
+    if status.reads.is_none() {
+        let address = &cluster.address;
+        return Err(CliError::failed(
+            format!("cannot set the read mode: the node at {address} runs an older version"),
+            "upgrade every member first; nothing was changed",
+        ));
+    }
+    cluster.execute(&["RING", "READS", mode.name()], "setting the read mode")?;
+    Ok(match mode {
+        ReadMode::Quorum => "A quorum confirms the leader for every strong read.\n",
+        ReadMode::Lease => {
+            "Leaders serve strong reads from a lease, without a round trip.\nA read can be stale if a leader's clock \
+             stops, as in a virtual machine that is paused or migrated.\n"
+        }
+    })
 }
 
 #[cfg(test)]
@@ -124,6 +173,7 @@ mod tests {
             n: None,
             w: None,
             r: None,
+            reads: None,
             replace_after: None,
             yes: false,
             connect: cluster.connect_args(),
@@ -237,6 +287,20 @@ mod tests {
         assert_eq!(json["quorum"]["n"], 2);
         let expected = ["0: RING REPLACE-AFTER 3600", "0: RING QUORUM 2 2 2"];
         assert_eq!(cluster.commands(), expected);
+    }
+
+    #[test]
+    fn the_read_mode_is_set_alone_and_only_on_a_version_that_has_it() {
+        let cluster = FakeCluster::new(3);
+        let mut args = set_args(&cluster);
+        args.reads = Some(ReadMode::Lease);
+        let set = || set_with(&args, |_, _| panic!("no quorum change was requested"));
+        let Output { text, json } = set().unwrap();
+        assert_contains(&text, "stale if a leader's clock stops");
+        assert_eq!(json, json!({"reads": "lease"}));
+        cluster.downgrade();
+        assert_contains(&set().unwrap_err().failure.message, "older version");
+        assert_eq!(cluster.commands(), ["0: RING READS lease"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use trilith_cluster::ring::meta::ReadMode;
 use trilith_redis::command::Reply;
 
 use super::args::ConnectArgs;
@@ -76,6 +77,7 @@ fn ready_status(node: usize, members: Vec<Member>) -> Status {
         members,
         progress: Progress::default(),
         replace_after_s: Some(0),
+        reads: Some(ReadMode::Quorum),
         condition: Some("ready".into()),
         not_ready: None,
         storage_fault: None,
@@ -364,6 +366,7 @@ impl State {
                 sent_bytes: 0,
             },
             replace_after_s: (!self.is_old_version).then_some(0),
+            reads: (!self.is_old_version).then_some(ReadMode::Quorum),
             condition: (!self.is_old_version).then(|| "ready".into()),
             ..ready_status(node, members.collect())
         }

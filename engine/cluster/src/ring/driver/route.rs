@@ -1,12 +1,13 @@
 //! Decides how each command of a batch is executed. A route is final, unless the command is a write that turns out to be
-//! [too large](super::response::Failure::TooLarge) for an entry.
+//! [too large](super::response::Failure::TooLarge) for an entry, or is [coalesced](Route::Coalesced) with a job that ends
+//! before it.
 
 use std::sync::Arc;
 
 use super::{Cluster, Consistency, Env, Handles, Logs, Shards};
 use crate::ring::ids::RangeId;
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::{Command, Reply, SEMANTICS_0_3};
 use trilith_redis::slot::range_of_slot;
 use trilith_store::{Runtime, Storage};
 
@@ -22,6 +23,9 @@ const MAX_SCATTERED_ARGS: usize = 10_000;
 /// A transaction with more value-returning commands than this is the last of the commands submitted together.
 const MAX_PIPELINED_VALUES: usize = 256;
 
+/// A longer sequence of plain commands takes its own round: that costs little per command, and does not pause other writes.
+const MAX_COALESCED: usize = 128;
+
 /// Fields that expire within this margin may have expired by the time that an entry routed now is applied.
 const EXPIRY_MARGIN_MS: u64 = 1_000;
 
@@ -30,6 +34,8 @@ const EXPIRY_MARGIN_MS: u64 = 1_000;
 pub enum Route {
     /// One operation on the log of the given range.
     Range(RangeId),
+    /// Like `Range`, but in the job of an adjacent script or transaction, so that both share one round of replication.
+    Coalesced(RangeId),
     /// One operation for each of the command's slots.
     Scatter,
     /// Execution on an overlay: a private write buffer, whose effects are then logged. A slow command gets its own overlay;
@@ -103,7 +109,19 @@ impl Route {
     /// Whether consecutive commands with these two routes can be submitted together.
     pub fn batches_with(self, next: Self) -> bool {
         let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter);
-        (self == Self::SHARED_OVERLAY && next == self) || (is_operation(self) && is_operation(next))
+        let shares_job = |route| matches!(route, Self::SHARED_OVERLAY | Self::Coalesced(_));
+        (shares_job(self) && shares_job(next)) || (is_operation(self) && is_operation(next))
+    }
+
+    pub fn is_coalesced(self) -> bool {
+        matches!(self, Self::Coalesced(_))
+    }
+
+    /// Gives a coalesced command its own route back.
+    pub fn separate(&mut self) {
+        if let Self::Coalesced(range) = *self {
+            *self = Self::Range(range);
+        }
     }
 }
 
@@ -158,7 +176,40 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             is_stale |= matches!(route, Route::Overlay { .. });
             route
         };
-        commands.iter().enumerate().map(route).collect()
+        let mut routes = Vec::from_iter(commands.iter().enumerate().map(route));
+        if routes.len() > 1 && routes.contains(&Route::SHARED_OVERLAY) && !consistency.weak {
+            self.coalesce(commands, &mut routes);
+        }
+        routes
+    }
+
+    /// Adds each short sequence of plain commands to the job of an adjacent script or watched transaction on its range.
+    fn coalesce(&self, commands: &[Command], routes: &mut [Route]) {
+        if self.cluster.is_single_node() || self.cluster.semantics() < SEMANTICS_0_3 {
+            return;
+        }
+        let plain_range = |(command, route): (&Command, &Route)| {
+            route
+                .range()
+                .filter(|_| !command.is_keyspace_wide() && !command.touches_any_range())
+        };
+        let ranges = Vec::from_iter(commands.iter().zip(&*routes).map(plain_range));
+        let job_range = |index: usize| {
+            let command = commands.get(index)?;
+            let is_job = command.first_script().is_some() || command.has_watches();
+            range_of(command, self.env.mode).ok()?.filter(|_| is_job)
+        };
+        let mut start = 0;
+        for sequence in ranges.chunk_by(PartialEq::eq) {
+            let end = start + sequence.len();
+            let neighbours = start.checked_sub(1).into_iter().chain([end]);
+            if let Some(range) = sequence[0].filter(|_| sequence.len() <= MAX_COALESCED)
+                && neighbours.filter_map(job_range).any(|other| other == range)
+            {
+                routes[start..end].fill(Route::Coalesced(range));
+            }
+            start = end;
+        }
     }
 
     /// Whether a write that was too large for one log entry may still succeed incrementally, on an overlay (write buffer).

@@ -10,7 +10,7 @@
 //! standalone mode    0 | 0 u8 | semantics u8 | libraries | the same
 //! ```
 //!
-//! From semantics version 5 on, `replacements` follows.
+//! From semantics version 5 on, `replacements` and `reads` follow.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::map::{ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS};
+use super::map::{ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS, ReadMode};
 use super::replacement::Replacements;
 use crate::ring::ids::NodeId;
 use crate::ring::placement::Table;
@@ -57,6 +57,8 @@ struct HumanReadableMap {
     libraries: SortedMap<String, Bytes>,
     #[serde(default)]
     replacements: Replacements,
+    #[serde(default)]
+    reads: ReadMode,
 }
 
 fn oldest_semantics() -> u8 {
@@ -80,8 +82,10 @@ impl Serialize for ClusterMap {
             semantics,
             libraries,
             replacements,
+            reads,
         } = self;
-        let trailing = TrailingField((*semantics >= SEMANTICS_0_3).then_some(replacements));
+        let trailing =
+            TrailingFields((*semantics >= SEMANTICS_0_3).then_some((replacements, reads)));
         let fields = (
             version,
             members,
@@ -106,13 +110,13 @@ impl Serialize for ClusterMap {
     }
 }
 
-/// A field that older layouts lack. Unlike `None`, an absent field is encoded as zero bytes.
-struct TrailingField<'a>(Option<&'a Replacements>);
+/// The fields that older layouts lack. Unlike `None`, absent fields are encoded as zero bytes.
+struct TrailingFields<'a>(Option<(&'a Replacements, &'a ReadMode)>);
 
-impl Serialize for TrailingField<'_> {
+impl Serialize for TrailingFields<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self.0 {
-            Some(field) => field.serialize(serializer),
+            Some(fields) => fields.serialize(serializer),
             None => serializer.serialize_unit(),
         }
     }
@@ -149,7 +153,7 @@ impl<'de> Visitor<'de> for BinaryMapVisitor {
             }
             version => ((Mode::Cluster, OLDEST_SEMANTICS), SortedMap::new(), version),
         };
-        Ok(ClusterMap {
+        let mut map = ClusterMap {
             version,
             mode,
             members: next_field(fields)?,
@@ -160,11 +164,13 @@ impl<'de> Visitor<'de> for BinaryMapVisitor {
             users: next_field(fields)?,
             semantics,
             libraries,
-            replacements: match semantics >= SEMANTICS_0_3 {
-                true => next_field(fields)?,
-                false => Replacements::default(),
-            },
-        })
+            replacements: Replacements::default(),
+            reads: ReadMode::default(),
+        };
+        if semantics >= SEMANTICS_0_3 {
+            (map.replacements, map.reads) = next_field(fields)?;
+        }
+        Ok(map)
     }
 }
 
@@ -195,6 +201,14 @@ mod tests {
     fn the_mode_round_trips() {
         for mode in Mode::ALL {
             round_trip(map().with_mode(mode));
+        }
+    }
+
+    #[test]
+    fn the_read_mode_round_trips() {
+        for mode in Mode::ALL {
+            let reads = ReadMode::Lease;
+            round_trip(ClusterMap { reads, ..map() }.with_mode(mode));
         }
     }
 

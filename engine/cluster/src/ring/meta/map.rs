@@ -1,6 +1,7 @@
 //! The cluster map: members, zones, placement and settings.
 
 use std::borrow::Cow;
+use std::str::FromStr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -58,6 +59,39 @@ pub struct ClusterMap {
     pub libraries: SortedMap<String, Bytes>,
     /// The policy for replacing dead members, and the members replaced so far.
     pub replacements: Replacements,
+    /// How the leaders of data ranges confirm strong reads.
+    pub reads: ReadMode,
+}
+
+/// The way in which a leader rules out a newer leader before it serves a strong read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReadMode {
+    /// A quorum confirms the leader after the read has arrived. This costs a round trip, and does not depend on clocks.
+    #[default]
+    Quorum,
+    /// The leader relies on its followers' recent promises not to vote. This assumes bounded clock drift.
+    Lease,
+}
+
+impl ReadMode {
+    /// The mode's name in commands and on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::Lease => "lease",
+        }
+    }
+}
+
+impl FromStr for ReadMode {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let is_named = |mode: &Self| name.eq_ignore_ascii_case(mode.name());
+        let found = [Self::Quorum, Self::Lease].into_iter().find(is_named);
+        found.ok_or("expected quorum or lease")
+    }
 }
 
 /// A member's record in the cluster map.
@@ -122,6 +156,7 @@ impl ClusterMap {
             semantics: SEMANTICS,
             libraries: SortedMap::new(),
             replacements: Replacements::default(),
+            reads: ReadMode::default(),
         }
     }
 

@@ -13,7 +13,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use map::{Address, ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS};
+pub use map::{Address, ClusterMap, MemberInfo, MoveSettings, OLDEST_SEMANTICS, ReadMode};
 pub use proposal::{CompareAndSwap, LibraryChange, Proposal, ProposalError, UserChange};
 pub use replacement::Replacements;
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};

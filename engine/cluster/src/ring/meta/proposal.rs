@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::map::{Address, ClusterMap, MemberInfo, MoveSettings};
+use super::map::{Address, ClusterMap, MemberInfo, MoveSettings, ReadMode};
 use crate::ring::ids::NodeId;
 use crate::ring::placement::{Member, State, place};
 use crate::ring::quorum::Quorum;
@@ -59,6 +59,8 @@ pub enum Proposal {
     Retire(NodeId),
     /// Sets the replacement timeout, [`Replacements::after_ms`](super::Replacements::after_ms).
     ReplaceAfter(u64),
+    /// Sets how leaders confirm strong reads.
+    Reads(ReadMode),
 }
 
 /// A change to a user's ACL rules.
@@ -152,6 +154,7 @@ impl ClusterMap {
             Proposal::Replace { dead, node, info } => self.replace(*dead, Some((*node, info)))?,
             Proposal::Retire(dead) => self.replace(*dead, None)?,
             Proposal::ReplaceAfter(after_ms) => self.replacements.after_ms = *after_ms,
+            Proposal::Reads(mode) => self.reads = *mode,
             Proposal::Drain(node) => {
                 self.check_not_last_active(*node)?;
                 let member = self.members.get_mut(node);

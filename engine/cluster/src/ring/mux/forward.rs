@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::deadline::Deadline;
 use super::packet::{ForwardedRequest, PeerMessage, RequestKind, RequestStatus, StatusQuery};
 use super::receipts::{ReceiptScans, RequestTracker};
-use super::{MuxEffect, ReplicaMux};
+use super::{CallOptions, MuxEffect, ReplicaMux};
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
 use trilith_redis::command::{Receipt, with_receipts};
@@ -45,8 +45,10 @@ pub(super) struct OutboundRequest {
     pub(super) payloads: Vec<Bytes>,
     pub(super) min_replicas: u8,
     pub(super) has_piggybacked_reads: bool,
-    /// The leader's response, held until the local replica has applied the writes or resolved their outcome.
-    deferred_response: Option<Outcome>,
+    pub(super) has_partial_receipt: bool,
+    /// The leader's response, held until the local replica has applied the writes or resolved their outcome. Or a partial
+    /// receipt, held while the leader may still respond.
+    pub(super) deferred_response: Option<Outcome>,
     /// The client's deadline. Each attempt may have an earlier one.
     deadline_ms: u64,
     /// The time until which the current target may append the request.
@@ -91,6 +93,7 @@ impl OutboundRequest {
             payloads,
             min_replicas,
             has_piggybacked_reads: false,
+            has_partial_receipt: false,
             deferred_response: None,
             deadline_ms,
             valid_until_ms: 0,
@@ -99,6 +102,30 @@ impl OutboundRequest {
             targets: Vec::new(),
             tracker: None,
         }
+    }
+
+    pub(super) fn call(
+        now: Now,
+        key: (RequestId, RangeId),
+        payload: Bytes,
+        options: CallOptions,
+    ) -> Self {
+        let (kind, payloads) = (RequestKind::Call, vec![payload]);
+        Self {
+            has_partial_receipt: options.has_partial_receipt,
+            ..Self::new(
+                now,
+                kind,
+                key,
+                payloads,
+                options.min_replicas,
+                options.deadline_ms,
+            )
+        }
+    }
+
+    fn holds_receipt(&self) -> bool {
+        matches!(self.deferred_response, Some(Outcome::CallResult(_)))
     }
 
     pub(super) fn reply(&self, outcome: Outcome) -> MuxEffect {
@@ -269,7 +296,8 @@ impl ReplicaMux {
         out: &mut Vec<MuxEffect>,
     ) {
         let pending = self.outbound.pending.get(attempt_id);
-        if pending.is_some_and(|pending| self.can_resolve_locally(pending))
+        if pending
+            .is_some_and(|pending| self.can_resolve_locally(pending) && !pending.holds_receipt())
             && let Some(pending) = self.outbound.pending.get_mut(attempt_id)
         {
             let is_done = matches!(outcome, Outcome::Done { .. } | Outcome::Batch { .. });
@@ -282,6 +310,7 @@ impl ReplicaMux {
             return;
         };
         match outcome {
+            Outcome::Unknown if pending.holds_receipt() => out.push(pending.finish(outcome)),
             // This node may lead the range now.
             Outcome::NotLeader(Some(leader)) if leader == self.id => {
                 self.submit_locally(now, pending, out)
@@ -357,6 +386,9 @@ impl ReplicaMux {
 
     /// Returns the outcome of a request if its response should no longer be awaited.
     fn final_outcome(&self, now: Now, pending: &OutboundRequest) -> Option<Outcome> {
+        if pending.holds_receipt() && !self.may_get_response(pending) {
+            return Some(Outcome::Unknown);
+        }
         if self.provably_had_no_effect(pending) || self.is_misdirected(pending) {
             return Some(Outcome::NotLeader(None));
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::deadline::PeerClock;
-use super::packet::{ForwardedRequest, Packet};
+use super::packet::Packet;
 use super::serve::Call;
 use crate::ring::effect::{Effect, Input, Outcome, ReadLevel};
 use crate::ring::ids::{LogId, NodeId, RangeId, RequestId, Term};
@@ -44,8 +44,17 @@ pub enum MuxInput {
         /// The local monotonic time from which no leader may append the writes.
         deadline_ms: u64,
     },
-    /// A script or `WATCH` to run on a remote leader, with the deadline for appending its writes.
-    Call(ForwardedRequest, u64),
+    /// A script or `WATCH` to run on a remote leader.
+    Call {
+        /// The request's id, unique among pending requests.
+        request: RequestId,
+        /// The range that holds the keys.
+        range: RangeId,
+        /// The call, as encoded by the driver.
+        payload: Bytes,
+        /// The conditions for logging the call's writes.
+        options: CallOptions,
+    },
     /// The driver has run a script or `WATCH` that another node forwarded (a [`Call`]).
     CallFinished {
         /// The call's local id.
@@ -62,6 +71,26 @@ pub enum MuxInput {
         /// The required read consistency.
         level: ReadLevel,
     },
+}
+
+/// The conditions for logging the writes of a call.
+#[derive(Clone, Copy, Debug)]
+pub struct CallOptions {
+    /// The number of replicas that must store the writes; never fewer than W.
+    pub min_replicas: u8,
+    /// The local monotonic time from which no leader may append the writes.
+    pub deadline_ms: u64,
+    /// Whether the receipt in the log lacks some replies, so that the leader's response is worth waiting for.
+    pub has_partial_receipt: bool,
+}
+
+impl CallOptions {
+    /// The options of a call that logs nothing.
+    pub const READ_ONLY: Self = Self {
+        min_replicas: 0,
+        deadline_ms: u64::MAX,
+        has_partial_receipt: false,
+    };
 }
 
 /// An action for the driver to execute.

@@ -32,7 +32,7 @@ use serve::InboundRequests;
 use throttle::Throttle;
 
 pub use deadline::{Deadline, PeerClock};
-pub use interface::{MuxEffect, MuxInput, PeerView};
+pub use interface::{CallOptions, MuxEffect, MuxInput, PeerView};
 pub use packet::{
     ForwardedRead, ForwardedRequest, OldestWaiter, Packet, PageRequest, PeerMessage, RequestKind,
     RequestStatus, StatusQuery,
@@ -183,13 +183,16 @@ impl ReplicaMux {
                 pending.has_piggybacked_reads = has_piggybacked_reads;
                 self.submit(now, pending, out)
             }
-            MuxInput::Call(call, deadline_ms) => {
-                let (kind, key) = (RequestKind::Call, (call.request, call.range));
-                let payloads = vec![call.payload];
-                let pending =
-                    OutboundRequest::new(now, kind, key, payloads, call.min_replicas, deadline_ms);
-                self.submit(now, pending, out)
-            }
+            MuxInput::Call {
+                request,
+                range,
+                payload,
+                options,
+            } => self.submit(
+                now,
+                OutboundRequest::call(now, (request, range), payload, options),
+                out,
+            ),
             MuxInput::CallFinished { request, outcome } => self.respond(request, outcome, out),
             MuxInput::Read {
                 request,
@@ -270,9 +273,11 @@ impl ReplicaMux {
         }
         let mut effects = std::mem::take(&mut self.effects);
         let supports_semantics_v4 = self.supports_semantics_v4();
+        let read_mode = self.map().map(|map| map.reads).unwrap_or_default();
         if let Some(replica) = self.replicas.get_mut(&range) {
             let was_leader = replica.is_leader();
             replica.set_supports_semantics_v4(supports_semantics_v4);
+            replica.set_read_mode(read_mode);
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.dirty.push(range);

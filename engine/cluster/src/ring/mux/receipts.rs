@@ -139,7 +139,14 @@ impl ReplicaMux {
                 continue;
             }
             let position = replies.binary_search_by_key(&entry_id.index, |&(index, _)| index);
-            let pending = self.outbound.pending.get_mut(attempt_id);
+            let mut pending = self.outbound.pending.get_mut(attempt_id);
+            let awaits_response = |call: &mut &mut OutboundRequest| {
+                call.has_partial_receipt && call.deferred_response.is_none()
+            };
+            if let Some(call) = pending.take_if(awaits_response) {
+                call.deferred_response = Some(Outcome::CallResult(result));
+                continue;
+            }
             let collected = pending.and_then(|pending| pending.tracker.as_mut()?.replies.as_mut());
             let rest = match (position, collected) {
                 _ if !result.is_empty() => Outcome::CallResult(result),
@@ -166,6 +173,16 @@ impl ReplicaMux {
             configuration.writes_survive_failover()
                 && configuration.commit_implies_ack(pending.min_replicas)
         })
+    }
+
+    /// Whether the leader that got a request still leads, and has not reported that it has already responded.
+    pub(super) fn may_get_response(&self, pending: &OutboundRequest) -> bool {
+        self.tracking_state(pending)
+            .is_some_and(|(tracker, replica, _)| {
+                tracker.last == Index::MAX
+                    && replica.term() == tracker.term
+                    && replica.leader().is_some()
+            })
     }
 
     /// Returns a request's tracker, its range's replica, and the progress of the search in that replica's log.

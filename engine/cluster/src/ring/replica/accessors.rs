@@ -79,6 +79,13 @@ impl Replica {
         self.is_leader() && !self.is_terminated && self.applied.index + 1 < self.term_start()
     }
 
+    /// The term, if this is the leader and has applied every write that may have been acknowledged up to that term.
+    pub fn caught_up_leader_term(&self) -> Option<Term> {
+        let is_caught_up =
+            self.is_leader() && self.applied.index >= self.commit.max(self.term_start());
+        is_caught_up.then_some(self.state.term)
+    }
+
     /// The highest index known to be committed.
     pub fn commit(&self) -> Index {
         self.commit

@@ -247,7 +247,7 @@ impl Replica {
         self.notify_removed_members();
         self.heartbeat();
         if let Some(successor) = successor {
-            self.send(successor, Body::Handover);
+            self.request_campaign(successor);
         }
         self.destroy();
     }

@@ -24,13 +24,18 @@ impl Replica {
     pub(super) fn start_election_timer(&mut self) {
         self.last_tick_ms = self.now.monotonic_ms;
         self.reset_election_timer();
+        if self.state.term > 0 {
+            // The previous process may have made a promise just before it ended.
+            self.promise.renew(self.now.monotonic_ms, &self.options);
+        }
         if self.log.configuration().has_one_member() {
             // No other node can be the leader.
             self.election_deadline_ms = self.now.monotonic_ms;
         }
     }
 
-    /// Restarts the election timeout, which is shorter for the range's preferred leaders.
+    /// Restarts the election timeout, which is shorter for the range's preferred leaders. It never ends before this
+    /// replica's promise to its leader does.
     pub(super) fn reset_election_timer(&mut self) {
         let election_timeout_ms = self.options.election_timeout_ms;
         let rank = self.log.configuration().rank(self.me.node).unwrap_or(2) as u64;
@@ -181,7 +186,10 @@ impl Replica {
         if term < self.state.term {
             return self.send_vote_response(message.from, term, is_pre_vote, false);
         }
-        if !handover && self.has_live_leader() {
+        if handover && term > self.state.term {
+            self.promise.release();
+        }
+        if !handover && (self.has_live_leader() || self.promise.is_binding(self.now.monotonic_ms)) {
             // Neither respond nor adopt the term, so that the candidate cannot disrupt the leader.
             return;
         }

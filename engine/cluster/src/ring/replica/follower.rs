@@ -106,6 +106,7 @@ impl Replica {
         }
         self.follower_state.last_leader = Some(leader);
         self.follower_state.last_seen_ms = self.now.monotonic_ms;
+        self.promise.renew(self.now.monotonic_ms, &self.options);
         self.reset_election_timer();
     }
 

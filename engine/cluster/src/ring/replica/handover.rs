@@ -120,8 +120,16 @@ impl Replica {
         {
             let member = follower.member;
             handover.is_campaign_requested = true;
-            self.send(member, Body::Handover);
+            self.request_campaign(member);
         }
+    }
+
+    /// Sends a handover request, which ends this leader's lease.
+    pub(super) fn request_campaign(&mut self, successor: Member) {
+        if let Some(leadership) = self.leadership_mut() {
+            leadership.read_rounds.lease.surrender();
+        }
+        self.send(successor, Body::Handover);
     }
 
     /// The successor that has been requested to campaign, if any. Nothing is appended meanwhile: a successor that lacked the
@@ -144,6 +152,7 @@ impl Replica {
             return self.send(from, Body::HandoverDeclined);
         }
         if self.may_campaign() && self.is_leader_eligible() && !self.is_leader() {
+            self.promise.release();
             self.campaign(false, true);
         }
     }

@@ -182,7 +182,7 @@ impl Replica {
             is_clock_initialized: false,
             writes: PendingWrites::default(),
             write_pause: None,
-            read_rounds: ReadRounds::default(),
+            read_rounds: ReadRounds::new(&self.options),
             next_heartbeat_ms: now_ms,
             next_placement_check_ms: now_ms + 1000,
             change,

@@ -1,7 +1,7 @@
 //! One replica of a range: the replication protocol as a state machine without I/O.
 //!
 //! A replica is a follower, a candidate or the leader. Each file covers one concern: `election`, `follower`, `leadership`,
-//! `replication` and `catch_up` (the leader's side), `writes`, `write_pause`, `reads`, `snapshots` and `incoming`,
+//! `replication` and `catch_up` (the leader's side), `writes`, `write_pause`, `reads`, `lease`, `snapshots` and `incoming`,
 //! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`, `disk`; `ownership` lets the driver bypass Raft
 //! for a range with a single replica. `assertions` guards the commit index and the vote in every build, and `invariants`
 //! checks the whole state in tests and the simulator.
@@ -27,6 +27,7 @@ mod write_pause;
 #[cfg(not(target_os = "unknown"))]
 mod invariants;
 mod leadership;
+mod lease;
 mod log;
 mod mutation;
 mod options;
@@ -147,6 +148,7 @@ pub struct Replica {
     follower_state: FollowerState,
     partial_snapshot_state: PartialSnapshotState,
     election_deadline_ms: u64,
+    promise: lease::VotePromise,
     last_tick_ms: u64,
     /// Whether the last tick was late because the process was paused. Never set for two consecutive ticks.
     was_paused: bool,
@@ -252,6 +254,7 @@ impl Replica {
             follower_state,
             partial_snapshot_state: PartialSnapshotState::None,
             election_deadline_ms: 0,
+            promise: lease::VotePromise::default(),
             last_tick_ms: 0,
             was_paused: false,
             next_fast_retry_ms: 0,

@@ -57,6 +57,8 @@ pub enum Mutation {
     ReplaceRashly,
     /// Rule 20: a preferred leader regains its ranges immediately after every crash.
     SkipProbation,
+    /// Rule 21: a leader's lease outlasts its followers' promises.
+    LengthenLease,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
     /// The driver runs the commands of a transaction one by one.
@@ -67,7 +69,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// All mutations.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -95,6 +97,7 @@ impl Mutation {
         Self::ReadyBeforeVoting,
         Self::ReplaceRashly,
         Self::SkipProbation,
+        Self::LengthenLease,
         Self::SkipWakeUp,
         Self::SplitTransactions,
         Self::IgnoreWatches,
@@ -126,6 +129,7 @@ impl Mutation {
             Self::AdmitCopies => 18,
             Self::ReadyBeforeVoting | Self::ReplaceRashly => 19,
             Self::SkipProbation => 20,
+            Self::LengthenLease => 21,
         }
     }
 }

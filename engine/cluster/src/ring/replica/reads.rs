@@ -5,13 +5,16 @@
 
 use std::collections::VecDeque;
 
+use super::Options;
 use super::leadership::{FollowerProgress, Leadership};
+use super::lease::Lease;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, InvalidRequest, Outcome, ReadLevel, Rejection};
 use crate::ring::entry::Content;
 use crate::ring::ids::{Index, NodeId, RequestId};
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
+use crate::ring::meta::ReadMode;
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
@@ -24,6 +27,7 @@ pub(super) struct ClientReads {
     /// The token of the read index request that the next flush sends. Until then, further reads join its batch.
     unsent_token: Option<u64>,
     next_token: u64,
+    pub(super) mode: ReadMode,
 }
 
 /// The reads that share one read index request to the leader.
@@ -34,13 +38,13 @@ struct ReadBatch {
 }
 
 /// The heartbeat rounds that confirm leadership (ReadIndex), and the reads that wait for them.
-#[derive(Default)]
 pub(super) struct ReadRounds {
     /// The sequence number of the newest heartbeat round.
     latest_round: u64,
     /// Whether a read waits for a heartbeat round that has not started.
     needs_round: bool,
     pending: VecDeque<PendingRead>,
+    pub(super) lease: Lease,
 }
 
 struct PendingRead {
@@ -69,6 +73,7 @@ impl ClientReads {
             awaiting_index: SortedMap::new(),
             unsent_token: None,
             next_token: first_token,
+            mode: ReadMode::default(),
         }
     }
 
@@ -129,6 +134,15 @@ impl ClientReads {
 }
 
 impl ReadRounds {
+    pub(super) fn new(options: &Options) -> Self {
+        Self {
+            latest_round: 0,
+            needs_round: false,
+            pending: VecDeque::new(),
+            lease: Lease::new(options),
+        }
+    }
+
     pub(super) fn latest_round(&self) -> u64 {
         self.latest_round
     }
@@ -163,9 +177,10 @@ impl ReadRounds {
     }
 
     /// Starts a heartbeat round, whose responses confirm leadership for all waiting reads. Every heartbeat starts one.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin(&mut self, now_ms: u64) {
         self.needs_round = false;
         self.latest_round += 1;
+        self.lease.record_round(self.latest_round, now_ms);
     }
 
     /// Whether reads still wait for responses to a heartbeat round that has begun.
@@ -281,7 +296,7 @@ impl Replica {
         }
     }
 
-    /// Grants a read immediately if a quorum already confirms the leadership, or queues it for the next heartbeat round.
+    /// Grants a read immediately if a lease or a quorum already confirms the leadership, or queues it for the next heartbeat round.
     fn start_read(&mut self, requester: Requester, confirmer: Option<Member>, min_replicas: u8) {
         let Role::Leader(leadership) = &self.role else {
             return;
@@ -294,7 +309,8 @@ impl Replica {
             min_replicas,
             since_ms: self.now.monotonic_ms,
         };
-        if let Some(index) = self.confirmed_index(leadership, &read) {
+        let leased = (read.index).filter(|_| min_replicas == 0 && self.holds_lease(leadership));
+        if let Some(index) = leased.or_else(|| self.confirmed_index(leadership, &read)) {
             return self.grant_read(&read, index);
         }
         if let Role::Leader(leadership) = &mut self.role {
@@ -316,7 +332,7 @@ impl Replica {
             return self.heartbeat();
         };
         if let Role::Leader(leadership) = &mut self.role {
-            leadership.read_rounds.begin();
+            leadership.read_rounds.begin(self.now.monotonic_ms);
         }
         self.send_heartbeat(node);
     }
@@ -343,15 +359,24 @@ impl Replica {
         Some(best.member.node)
     }
 
-    /// Returns the read index, once a quorum has confirmed the leadership.
-    fn confirmed_index(&self, leadership: &Leadership, read: &PendingRead) -> Option<Index> {
+    /// The newest heartbeat round that a quorum of at least `min_replicas` has confirmed. `confirmer` counts for any round.
+    pub(super) fn confirmed_round(
+        &self,
+        leadership: &Leadership,
+        min_replicas: u8,
+        confirmer: Option<Member>,
+    ) -> u64 {
         let round_of = |member: Member| match leadership.progress(member) {
-            _ if member == self.me || Some(member) == read.confirmer => u64::MAX,
+            _ if member == self.me || Some(member) == confirmer => u64::MAX,
             Some(follower) if follower.nonce.is_none() => follower.round,
             _ => 0,
         };
-        let configuration = self.log.configuration();
-        let upto = configuration.confirmed_round(read.min_replicas, round_of);
+        (self.log.configuration()).confirmed_round(min_replicas, round_of)
+    }
+
+    /// Returns the read index, once a quorum has confirmed the leadership.
+    fn confirmed_index(&self, leadership: &Leadership, read: &PendingRead) -> Option<Index> {
+        let upto = self.confirmed_round(leadership, read.min_replicas, read.confirmer);
         let current = (self.commit >= leadership.term_start).then_some(self.commit);
         let is_confirmed = read.round <= upto || self.has_mutation(Mutation::ReadUnconfirmed);
         read.index.or(current).filter(|_| is_confirmed)

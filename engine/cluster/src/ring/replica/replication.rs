@@ -114,7 +114,7 @@ impl Replica {
         // Reads trigger extra heartbeats, which must not advance the timeouts that are counted in heartbeats.
         let is_regular = leadership.next_heartbeat_ms <= self.now.monotonic_ms;
         leadership.next_heartbeat_ms = next_ms;
-        leadership.read_rounds.begin();
+        leadership.read_rounds.begin(self.now.monotonic_ms);
         let round = leadership.read_rounds.latest_round();
         for node in self.follower_ids() {
             self.exchange_clocks(node, round);

@@ -191,7 +191,7 @@ impl Replica {
             // The leader must stop serving reads immediately, so it does not wait for the successor to catch up.
             let successor = self.best_successor().and_then(|node| self.follower(node));
             if let Some(successor) = successor.map(|follower| follower.member) {
-                self.send(successor, Body::Handover);
+                self.request_campaign(successor);
             }
             self.step_down("its state differs from the others'");
             self.mark_corrupt();

@@ -66,7 +66,8 @@ pub use keys::KeyBudget;
 pub use lost::LOST_WRITES_FILE;
 pub use members::ManifestNodes;
 pub(crate) use overlay::Overlay;
-pub use piggyback::{PiggybackedRead, PositionedRead};
+use piggyback::Side;
+pub use piggyback::{PiggybackedRead, PositionedRead, ReadPosition};
 pub use read::ReadResult;
 pub(super) use recreate::recreation_log_id;
 pub use snapshot::RangeSnapshot;
@@ -293,8 +294,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.apply_with_reads(range, entries, &[]).await
     }
 
-    /// As [`Self::apply`], and starts each piggybacked read in `reads` right after the entry that it follows. `reads` must
-    /// be sorted by entry index.
+    /// As [`Self::apply`], and starts each piggybacked read in `reads` at its position. `reads` must be sorted by position.
     pub(crate) async fn apply_with_reads(
         &self,
         range: RangeId,
@@ -328,15 +328,25 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                     !is_clock_step(next) && (!is_replay || self.is_replayed(range, next))
                 };
                 let others = others.iter().take(MAX_APPLY_BATCH_ENTRIES - 1);
-                let batch = &remaining[..=others.take_while(joins_batch).count()];
+                let mut len = 1 + others.take_while(joins_batch).count();
+                if !reads.is_empty() {
+                    // Within a batch, reads can only run after a command.
+                    let no_op = remaining[..len].iter().position(|next| !next.is_command());
+                    len = no_op.map_or(len, |position| position + 1);
+                    self.run_piggybacked(&mut reads, Side::Before(first), Some(&applying.state()));
+                    self.pin_piggybacked(&mut reads, Side::Before(first));
+                }
+                let batch = &remaining[..len];
                 let replay_guard = is_replay.then(|| self.begin_replay());
                 let applied = applying.apply(range, batch, |entry, reply, state| {
                     replies.push((entry.index, reply));
-                    self.run_piggybacked(&mut reads, entry, state)
+                    let next = batch.get((entry.index - first.index) as usize + 1);
+                    let mut run = |side| self.run_piggybacked(&mut reads, side, state);
+                    run(Side::After(entry)) || next.is_some_and(|next| run(Side::Before(next)))
                 });
                 let count = applied.await?;
                 drop(replay_guard);
-                self.pin_piggybacked(&mut reads, &remaining[count - 1]);
+                self.pin_piggybacked(&mut reads, Side::After(&remaining[count - 1]));
                 remaining = &remaining[count..];
             }
         }

@@ -170,6 +170,7 @@ const GENERAL: &[Subcommand] = &[
     row("ring", "moving", &[Admin, NoScript, Loading, Stale], -3, "PAUSE | RESUME | RATE bytes-per-second at-once", "Pause or resume rebalancing, or limit its rate and the number of ranges that each node moves at once."),
     row("ring", "quorum", &[Admin, NoScript, Loading, Stale], 5, "n w r", "Set the replication factor (n), write quorum (w) and read quorum (r) of all ranges."),
     row("ring", "ranges", &[Admin, NoScript, Loading, Stale], 2, "", "Return the status of the replicas on this node, as JSON."),
+    row("ring", "reads", &[Admin, NoScript, Loading, Stale], 3, "QUORUM | LEASE", "Choose whether a quorum confirms the leader for each strong read, or the leader relies on a lease."),
     row("ring", "recover", &[Admin, NoScript, Loading, Stale], -3, "range [ANEW]", "Force this node's replica to lead a range whose other replicas are permanently lost. Writes that only those replicas held are lost. If no replica survives, ANEW recreates the range empty on this node; for the meta range, it uses the newest member list that this node knows."),
     row("ring", "remove", &[Admin, NoScript, Loading, Stale], 3, "node", "Permanently remove a drained or failed node from the cluster. Any replicas that it still held are rebuilt on other nodes."),
     row("ring", "replace-after", &[Admin, NoScript, Loading, Stale], 3, "seconds", "Rebuild the replicas of a member that has been unreachable for this long on the other members; 0 turns this off."),

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 use trilith_cluster::ring::Mode;
+use trilith_cluster::ring::meta::ReadMode;
 use trilith_store::sorted::SortedMap;
 
 use super::clock_skew;
@@ -34,6 +35,9 @@ pub fn status(report: &ClusterReport, palette: Palette) -> String {
             "replication: {configured} configured; {quorum} in effect"
         ),
     };
+    if status.reads == Some(ReadMode::Lease) {
+        text.push_str("reads: lease\n");
+    }
     let _ = writeln!(text, "rebalancing limit: {}", status.rebalancing);
     if let Some(seconds) = status.replace_after_s.filter(|_| status.members.len() > 1) {
         let _ = writeln!(text, "replace-after: {}", Delay(seconds));
@@ -184,6 +188,7 @@ pub fn status_json(report: &ClusterReport) -> Value {
         "quorum": status.quorum,
         "moving": status.rebalancing,
         "replace_after_s": status.replace_after_s,
+        "reads": status.reads,
         "members": status.members.iter().map(member_json).collect::<Value>(),
         "ranges": report.range_count(),
         "without_master": report.leaderless_count(),

@@ -92,6 +92,10 @@ impl<S: Storage, R: Runtime> Admin<S, R> {
                 "dead members cannot be replaced automatically until every member is upgraded";
             return Err(map_error(ErrorKind::Invalid, detail));
         }
+        if semantics < SEMANTICS_0_3 && matches!(proposal, Proposal::Reads(_)) {
+            let detail = "leases are unavailable until every member is upgraded";
+            return Err(map_error(ErrorKind::Invalid, detail));
+        }
         self.check_space_for(proposal)?;
         let start_ms = self.env.now_ms();
         let reply = loop {

@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::client::MAX_HANDOVER_WAIT_MS;
 use super::response::{into_replies, into_reply};
 use super::route::{CROSSSLOT, Route};
@@ -144,16 +146,22 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     ) -> Option<Reply> {
         let (wait, consistency) = (&request.command, request.consistency);
         if matches!(wait.source, WaitSource::List | WaitSource::SortedSet) {
-            let probe = |key| wait.source.probe(wait.database, key);
-            let probes = wait.keys().iter().flat_map(probe).collect();
-            let lengths = self.read(probes, consistency).await;
-            let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
-                let supply = wait.source.clients_to_wake(std::slice::from_ref(length));
-                registration.has_spare_element(*position, supply, request.since_ms)
-                    || length.is_error()
-            })?;
-            if length.is_error() {
-                return Some(length);
+            // The pop itself is linearizable, so the local state is reason enough to try it. Only an error or the decision
+            // to wait needs a probe with the client's consistency.
+            let weak = Consistency {
+                weak: true,
+                ..consistency
+            };
+            let is_local = |key: &Bytes| self.applies_locally(self.env.mode.range_of(key));
+            let seems_ready = !self.cluster.is_single_node()
+                && wait.keys().iter().all(is_local)
+                && (self.probe(request, registration, weak).await)
+                    .is_some_and(|length| !length.is_error());
+            if !seems_ready {
+                let length = self.probe(request, registration, consistency).await?;
+                if length.is_error() {
+                    return Some(length);
+                }
             }
         }
         if let Some(denial) = request.denial() {
@@ -168,6 +176,24 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         }
         let response = self.execute_one(wait.command(), consistency).await;
         BlockingCommand::non_null(into_reply(response))
+    }
+
+    /// Reads the lengths of a new client's keys. Returns the first that is an error or includes a spare element.
+    async fn probe(
+        &self,
+        request: &Request,
+        registration: &QueueRegistration<'_>,
+        consistency: Consistency,
+    ) -> Option<Reply> {
+        let wait = &request.command;
+        let probe = |key| wait.source.probe(wait.database, key);
+        let probes = wait.keys().iter().flat_map(probe).collect();
+        let lengths = self.read(probes, consistency).await;
+        let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
+            let supply = wait.source.clients_to_wake(std::slice::from_ref(length));
+            registration.has_spare_element(*position, supply, request.since_ms) || length.is_error()
+        })?;
+        Some(length)
     }
 
     /// Serves each ready queue in which this client is the first idle one, until the client has a reply or `end` completes.

@@ -9,6 +9,7 @@ mod scatter;
 
 use std::sync::Arc;
 
+use super::executor::CommandGroup;
 use super::route::{NO_KEY, Route, Router, cross_slot_error};
 use super::{
     Caller, Client, Cluster, Consistency, Env, Eviction, Executor, Failure, Handles, Keyspace,
@@ -140,7 +141,13 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         // Each group of commands that can be submitted together finishes before the next group starts.
         while execution.next() < routes.len() && !execution.buffer.is_full() {
             let remaining = &routes[execution.next()..];
+            let was_job = remaining[0].batches_with(Route::SHARED_OVERLAY);
             self.execute_group(&mut execution, remaining).await;
+            // A job stops at a coalesced command that is slow or large, or when its writes are rejected.
+            let remaining = &mut routes[execution.next()..];
+            if was_job && remaining.first().is_some_and(|route| route.is_coalesced()) {
+                remaining.iter_mut().for_each(Route::separate);
+            }
             // If a write exceeded the memory quota of a log entry, retry it on an overlay (a private write buffer), unless
             // a later command has overtaken it.
             if let Some(Err(Failure::TooLarge(_))) = execution.buffer.responses.last()
@@ -206,11 +213,15 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
             (.., Route::Range(_) | Route::Scatter) => {
                 return self.execute_on_ranges(execution, &routes[..len()]).await;
             }
-            (.., Route::Overlay { is_slow }) => {
+            (.., Route::Overlay { .. } | Route::Coalesced(_)) => {
                 let (caller, backlog) = (&execution.caller, &mut execution.buffer);
-                let (executor, run) = (&self.executor, &commands[..len()]);
-                return Box::pin(executor.execute(run, consistency, is_slow, caller, backlog))
-                    .await;
+                let group = CommandGroup {
+                    commands: &commands[..len()],
+                    routes: &routes[..len()],
+                    consistency,
+                    caller,
+                };
+                return Box::pin(self.executor.execute(group, backlog)).await;
             }
             (.., Route::Keyspace) => {
                 Ok(Box::pin(self.keyspace.execute(&commands[0], consistency)).await)

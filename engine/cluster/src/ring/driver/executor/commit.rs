@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 let receipt = Receipt {
                     origin: origin.node.0,
                     request: origin.request,
-                    result: &job.encode_result(self.env.id, progress),
+                    result: &job.encode_receipt(self.env.id, progress),
                 };
                 receipt.encode(&mut output.effects.receipts);
             }

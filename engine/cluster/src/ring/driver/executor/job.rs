@@ -10,7 +10,7 @@ use super::build::BuildError;
 use crate::ring::driver::Consistency;
 use crate::ring::driver::keyspace::scan_cache::ScanCache;
 use crate::ring::driver::remote::calls::{JobResult, encode};
-use crate::ring::driver::response::JobError;
+use crate::ring::driver::response::{Failure, JobError};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId, RequestId};
 use crate::ring::mux::CallOrigin;
@@ -135,7 +135,19 @@ impl Job {
     /// Fails the job, unless it already has a result.
     pub fn fail(&self, error: &JobError) {
         self.result.lock().get_or_insert_with(|| match error {
-            JobError::Reply(reply) => Ok(Progress::repeat(reply.clone(), self.commands.len())),
+            JobError::Reply(reply) => {
+                // The error concerns the batch's writes, so a coalesced read gets a run of its own.
+                let is_shared = !self.is_slow && self.scope != KeyScope::All;
+                let read = self
+                    .commands
+                    .iter()
+                    .position(is_plain_read)
+                    .filter(|_| is_shared);
+                Ok(Progress {
+                    is_slow: read.is_some(),
+                    ..Progress::repeat(reply.clone(), read.unwrap_or(self.commands.len()))
+                })
+            }
             JobError::Outcome(outcome) => Err(outcome.clone()),
         });
     }
@@ -152,9 +164,39 @@ impl Job {
         })
     }
 
+    /// Encodes the job's result for its receipt. Plain reads fail there, because their replies would only bloat the log: the
+    /// forwarding node needs the receipt of such a job only if the leader fails before it responds.
+    pub fn encode_receipt(&self, node: NodeId, progress: &Progress) -> Bytes {
+        if !self.commands.iter().any(is_plain_read) {
+            return self.encode_result(node, progress);
+        }
+        let logged = |(command, reply): (&Command, &Reply)| match is_plain_read(command) {
+            true => Failure::ReadOvertakenByWrite.into(),
+            false => reply.clone(),
+        };
+        let replies = self
+            .commands
+            .iter()
+            .zip(&progress.replies)
+            .map(logged)
+            .collect();
+        self.encode_result(
+            node,
+            &Progress {
+                replies,
+                ..*progress
+            },
+        )
+    }
+
     pub fn is_finished(&self) -> bool {
         self.result.lock().is_some()
     }
+}
+
+/// Whether a command is a read that needs no overlay, and so is in a job only if it was coalesced with it.
+pub fn is_plain_read(command: &Command) -> bool {
+    !command.is_write() && !command.has_watches()
 }
 
 impl Progress {

@@ -10,12 +10,15 @@
 
 mod build;
 mod commit;
+mod group;
 pub mod job;
 pub mod key_locks;
 mod remote;
 mod run;
 mod scans;
 mod slow;
+
+pub use group::CommandGroup;
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -24,17 +27,13 @@ use async_lock::Semaphore;
 use parking_lot::Mutex;
 
 use super::compat::follower::FollowerScripts;
-use super::proposer::retry::Attempts;
 use super::response::{CLUSTER_NOT_UPGRADED, JobError};
 use super::route::{Route, cross_slot_error, range_of};
-use super::{
-    Caller, Cluster, Consistency, Env, Handles, Keyspace, Logs, Proposer, RemotePages,
-    ResponseBuffer, Shards, Watches,
-};
+use super::{Cluster, Env, Handles, Keyspace, Logs, Proposer, RemotePages, Shards, Watches};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use build::BuildRunner;
-use job::{Deadline, Job, JobBatch, KeyScope, Progress};
+use job::{Job, JobBatch, KeyScope, Progress};
 use key_locks::KeyLocks;
 use trilith_redis::command::{Command, Reply, Task};
 use trilith_store::fifo_lock::{FifoGuard, FifoLock};
@@ -97,81 +96,6 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 (0..=handles.env.mode.range_count()).map(|_| JobQueue::default()),
             ),
             all_ranges: handles.env.mode.ranges().collect(),
-        }
-    }
-
-    /// Executes commands in order until the response buffer is full. With `is_slow`, the first command runs by itself, as a
-    /// long-running job.
-    pub async fn execute(
-        self: &Arc<Self>,
-        mut commands: &[Command],
-        consistency: Consistency,
-        mut is_slow: bool,
-        caller: &Caller<'_>,
-        buffer: &mut ResponseBuffer,
-    ) {
-        let mut attempts = self.new_retry_state(is_slow);
-        while let [first, others @ ..] = commands
-            && !buffer.is_full()
-        {
-            // A node may join, or a leader change, between two attempts.
-            let can_span_ranges = self.logs.can_span_ranges(consistency);
-            let scope = self.scope_of(first, can_span_ranges);
-            let has_same_scope = |next: &&Command| {
-                !is_slow && (can_span_ranges || self.scope_of(next, false) == scope)
-            };
-            let job = &commands[..=others.iter().take_while(has_same_scope).count()];
-            let before = buffer.responses.len();
-            // A slow job has no append deadline: only its own time limit applies.
-            let deadline = self.proposer.next_deadline(&attempts, caller);
-            let deadline = deadline.map(|at_ms| if is_slow { u64::MAX } else { at_ms });
-            let result = match (scope, deadline) {
-                (Err(reply), _) => Ok(Progress::repeat(reply, 1)),
-                (_, Err(failure)) => {
-                    job.iter().for_each(|_| buffer.push(Err(failure.clone())));
-                    Ok(Progress::default())
-                }
-                (Ok(KeyScope::Range(range)), _)
-                    if self.follower_scripts.must_log_watched(first) =>
-                {
-                    let logged =
-                        Box::pin(self.follower_scripts.log_watched(range, first, consistency));
-                    buffer.push(logged.await);
-                    Ok(Progress::default())
-                }
-                (Ok(KeyScope::Range(range)), Ok(deadline_ms))
-                    if self.cluster.supports_semantics_v4() && !self.shards.leads(range) =>
-                {
-                    Box::pin(self.forward_job(range, job, consistency, is_slow, deadline_ms)).await
-                }
-                (Ok(scope), Ok(deadline_ms)) => {
-                    let deadline = Deadline::At(deadline_ms);
-                    let job = Job::new(scope, job.into(), consistency, is_slow, deadline);
-                    self.run_local_job(&job.into()).await
-                }
-            };
-            match result {
-                Ok(progress) => {
-                    (progress.replies.into_iter()).for_each(|reply| buffer.push(Ok(reply)));
-                    is_slow = progress.is_slow;
-                }
-                Err(outcome) => {
-                    let Some(response) = self.proposer.retry(&outcome, &mut attempts).await else {
-                        continue;
-                    };
-                    job.iter().for_each(|_| buffer.push(response.clone()));
-                    is_slow = false;
-                }
-            }
-            commands = &commands[buffer.responses.len() - before..];
-            attempts = self.new_retry_state(is_slow);
-        }
-    }
-
-    fn new_retry_state(&self, is_slow: bool) -> Attempts {
-        match is_slow || self.cluster.is_single_node() {
-            true => Attempts::default(),
-            false => Attempts::starting_at(self.env.now_ms()),
         }
     }
 

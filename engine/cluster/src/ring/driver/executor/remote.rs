@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Executor;
-use super::job::{Deadline, Job, KeyScope, Progress};
+use super::job::{Deadline, Job, KeyScope, Progress, is_plain_read};
 use crate::ring::driver::Consistency;
 use crate::ring::driver::remote::calls::{CallPayload, ExportedJob, JobResult, encode};
 use crate::ring::driver::response::MAX_ATOMIC_BYTES;
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::mux::CallOrigin;
+use crate::ring::mux::{CallOptions, CallOrigin};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{Runtime, Storage};
 
@@ -32,13 +32,18 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     ) -> Result<Progress, Outcome> {
         let slow_script = commands[0].first_script().filter(|_| is_slow);
         let _running = slow_script.map(|script| script.mark_running_remotely());
+        let options = CallOptions {
+            min_replicas: consistency.w,
+            deadline_ms,
+            has_partial_receipt: commands.iter().any(is_plain_read),
+        };
         for with_code in [false, true] {
             let job = match ExportedJob::new(commands, consistency, is_slow, with_code) {
                 Ok(job) => CallPayload::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
             let log = &self.logs.replicated;
-            let result = job.call(log, range, consistency.w, deadline_ms).await?;
+            let result = job.call(log, range, options).await?;
             if let JobResult::<Vec<Reply>>::Executed {
                 mut replies,
                 node,

@@ -41,7 +41,7 @@ pub struct Op<'a> {
     pub no_quorum_since_ms: Option<u64>,
     /// Whether this operation is atomic with the next one, provided that both ranges are owned.
     pub is_atomic_with_next: bool,
-    /// Whether this is a read that runs when the preceding write of its pipeline is applied, without a read index.
+    /// Whether this is a read that runs when an adjacent write of its pipeline is applied, without a read index.
     pub is_piggybacked: bool,
     /// Whether this is an internal removal of expired keys, evicted keys or garbage.
     pub is_cleanup: bool,

@@ -6,6 +6,7 @@ pub mod read;
 mod resolver;
 pub mod response_buffer;
 pub mod retry;
+mod round;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,12 +23,7 @@ use crate::ring::ids::RangeId;
 use resolver::Resolver;
 use response_buffer::ResponseBuffer;
 use trilith_redis::command::{ApplyParams, Command, Quota, Reply, payload_with_params};
-use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
-
-/// Limits the replies buffered for one round: at most this many reads are piggybacked (served when the preceding write is
-/// applied), and at most this many reads precede any write of the round.
-const MAX_BUFFERED_READS: usize = 32;
 
 /// Runs operations on the logs of their ranges, and retries them.
 pub struct Proposer<S: Storage, R: Runtime> {
@@ -150,48 +146,6 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
             kind,
             ..Op::write(range, payload)
         })
-    }
-
-    /// Takes the operations that can run now: for each range, the leading sequence of reads or of writes, and the reads
-    /// that can be piggybacked on those writes. If all the ranges are owned ranges, operations run in their global order,
-    /// as in an embedded store, so that a crash leaves a prefix of them.
-    fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, consistency: Consistency) -> Vec<Op<'a>> {
-        ops.iter_mut().for_each(|op| op.is_piggybacked = false);
-        let starts_with_write = ops.first().is_some_and(Op::is_write);
-        let Some(prefix_len) = ops.iter().position(|op| op.is_write() != starts_with_write) else {
-            return std::mem::take(ops);
-        };
-        // If the storage keeps a space reserve, writes wait until their ranges are owned, so operations keep their global
-        // order in that case too.
-        if self.env.keeps_reserve() || ops.iter().all(|op| self.logs.solo.owns(op.range)) {
-            return ops.drain(..prefix_len).collect();
-        }
-        // For each range: whether its first operation is a write, and whether a switch between reads and writes has since
-        // blocked the range.
-        let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
-        let (mut piggybacked, mut piggyback_range) = (0, None);
-        let is_runnable = |op: &mut Op<'_>| {
-            let (has_write, is_blocked) = seen.entry(op.range).or_insert((op.is_write(), false));
-            let can_piggyback = || {
-                piggyback_range == Some(op.range)
-                    || self.logs.replicated.can_piggyback(op.range, consistency)
-            };
-            let is_eligible = op.kind == Kind::Read && piggybacked < MAX_BUFFERED_READS;
-            op.is_piggybacked = *has_write && !*is_blocked && is_eligible && can_piggyback();
-            if op.is_piggybacked {
-                (piggybacked, piggyback_range) = (piggybacked + 1, Some(op.range));
-            }
-            *is_blocked |= op.is_write() != *has_write && !op.is_piggybacked;
-            !*is_blocked
-        };
-        // A batch cannot be cut off before a submitted write, so the replies of all reads that precede it stay buffered.
-        let mut reads = 0;
-        let follows_many_reads = |op: &Op<'_>| {
-            reads += usize::from(!op.is_write());
-            op.is_write() && reads > MAX_BUFFERED_READS
-        };
-        let end = ops.iter().position(follows_many_reads).unwrap_or(ops.len());
-        ops.extract_if(..end, is_runnable).collect()
     }
 
     /// Reserves memory for a batch, waiting if necessary. Returns `None` on timeout.

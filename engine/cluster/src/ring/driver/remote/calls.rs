@@ -15,6 +15,7 @@ use crate::ring::driver::response::{ATOMIC_WRITE_TOO_LARGE, MAX_ATOMIC_BYTES};
 use crate::ring::driver::{Consistency, ImportResult, Service};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::mux::CallOptions;
 use trilith_redis::command::{Author, Command, Reply, Transaction, WatchRegistration};
 use trilith_store::{Runtime, Storage};
 
@@ -89,12 +90,11 @@ impl CallPayload {
         self,
         log: &ReplicatedLog<S, R>,
         range: RangeId,
-        min_replicas: u8,
-        deadline_ms: u64,
+        options: CallOptions,
     ) -> Result<T, Outcome> {
         let payload = encode(&self);
         drop(self);
-        match log.call(range, payload, min_replicas, deadline_ms).await {
+        match log.call(range, payload, options).await {
             Outcome::CallResult(result) => postcard::from_bytes(&result).or(Err(Outcome::Unknown)),
             outcome => Err(outcome),
         }

@@ -49,7 +49,7 @@ pub struct EffectQueue<S: Storage, R: Runtime> {
     /// The number of barriers that are queued or in progress.
     barrier_count: usize,
     pub snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
-    /// Pipelined reads that each run when the preceding write's entry is applied (piggybacked reads).
+    /// Pipelined reads that each run when an adjacent write's entry is applied (piggybacked reads).
     pub piggybacked_reads: Vec<PositionedRead<S, R>>,
     /// The number of client writes that this node has accepted for the range.
     pub writes: u64,
@@ -110,10 +110,10 @@ impl<S: Storage, R: Runtime> EffectQueue<S, R> {
 
     /// Takes the reads that wait for the entries up to `upto` to be applied, in log order.
     pub fn take_piggybacked_reads(&mut self, upto: Index) -> Vec<PositionedRead<S, R>> {
-        let is_due = |(after, _): &mut PositionedRead<S, R>| after.index <= upto;
+        let is_due = |(position, _): &mut PositionedRead<S, R>| position.index <= upto;
         let mut due: Vec<_> = self.piggybacked_reads.extract_if(.., is_due).collect();
         // Sort, because reads of entries that have since been overwritten may be among the due reads.
-        sort_cold_by_key(&mut due, |(after, _)| after.index);
+        sort_cold_by_key(&mut due, |&(position, _)| position);
         due
     }
 

@@ -12,7 +12,7 @@ use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId, RequestId};
 use crate::ring::meta::ClusterMap;
 use crate::ring::mux::{Call, MuxEffect, MuxInput, Packet, ReplicaMux};
-use crate::ring::store::PiggybackedRead;
+use crate::ring::store::{PiggybackedRead, ReadPosition};
 use crate::ring::trace::Event;
 use trilith_store::sorted::{Queue, SortedMap, sort_unstable};
 use trilith_store::{Error, Result, Runtime, Storage};
@@ -59,7 +59,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
     }
 }
 
-/// The reads that are piggybacked on a request's writes, each with the position of the preceding write in the request.
+/// The reads that are piggybacked on a request's writes, each with the number of the request's writes that precede it.
 type ReadsAwaitingIndex<S, R> = Vec<(u64, Arc<PiggybackedRead<S, R>>)>;
 
 /// The replicas of some ranges, with their pending effects and requests.
@@ -195,7 +195,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         if let Some(reads) = self.reads_awaiting_index.remove(request)
             && let Some(queue) = self.queues.get_mut(&range)
         {
-            let bind = |(number, read)| (first.plus(number), read);
+            let bind = |(writes, read)| (ReadPosition::in_request(first, writes), read);
             queue.piggybacked_reads.extend(reads.into_iter().map(bind));
         }
     }

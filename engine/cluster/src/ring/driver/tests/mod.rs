@@ -43,6 +43,8 @@ struct TestNetwork {
     queues: Arc<Mutex<BTreeMap<NodeId, Vec<Vec<u8>>>>>,
     sent_bytes: Arc<Mutex<BTreeMap<NodeId, usize>>>,
     tap: Arc<Mutex<Option<Box<dyn Tap>>>>,
+    /// The time that each packet takes in addition to the receiver's polling interval.
+    delay: Arc<Mutex<Duration>>,
 }
 
 /// Inspects or changes each packet as it is sent.
@@ -274,9 +276,19 @@ impl Cluster {
         node.set_service(Arc::new(script_host::ScriptHost(process.clone())));
         let (receiver, clock) = (node.clone(), process.clone());
         process.spawn(Work::Upkeep, async move {
+            let mut in_transit = Vec::new();
             loop {
                 clock.sleep(Duration::from_millis(1)).await;
-                receiver.receive(network.take(receiver.id())).await;
+                let due = clock.now() + *network.delay.lock();
+                in_transit.extend(
+                    network
+                        .take(receiver.id())
+                        .into_iter()
+                        .map(|packet| (due, packet)),
+                );
+                let arrived = in_transit.extract_if(.., |(due, _)| *due <= clock.now());
+                let packets = arrived.map(|(_, packet)| packet).collect();
+                receiver.receive(packets).await;
             }
         });
         self.machines[index].process = process;

@@ -97,6 +97,21 @@ impl Cluster {
         script(text, &self.machines[index].process)
     }
 
+    /// Parses a pipeline for the given machine: a [`request`] on each line, or a script if the line starts with `EVAL`.
+    pub(super) fn pipeline(&self, index: usize, lines: &[&str]) -> Vec<Command> {
+        let parse = |line: &&str| match line.strip_prefix("EVAL ") {
+            Some(text) => self.script(index, text),
+            None => request(line),
+        };
+        lines.iter().map(parse).collect()
+    }
+
+    /// Runs a [`pipeline`](Self::pipeline), and formats its replies.
+    pub(super) fn run_pipeline(&self, index: usize, lines: &[&str]) -> Vec<String> {
+        let replies = self.execute_batch(index, self.pipeline(index, lines));
+        replies.iter().map(format_reply).collect()
+    }
+
     pub(super) fn eval(&self, index: usize, text: &str) -> Reply {
         self.execute(index, self.script(index, text))
     }

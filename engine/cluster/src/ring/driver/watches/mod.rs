@@ -18,8 +18,9 @@ use super::remote::calls::{CallPayload, WatchCall, encode};
 use super::response::into_reply;
 use super::{Cluster, Consistency, Env, Handles, Logs, Proposer, Shards};
 use crate::ring::effect::Outcome;
-use crate::ring::ids::{NodeId, RangeId};
-use crate::ring::mux::PeerMessage;
+use crate::ring::ids::{NodeId, RangeId, Term};
+use crate::ring::mux::{CallOptions, PeerMessage};
+use crate::ring::replica::Replica;
 use registry::{Registry, WatchScope};
 use trilith_redis::command::{
     Command, DATABASES, KeyspaceListener, Reply, WatchRegistration, WatchResult, WatchedKey,
@@ -170,7 +171,12 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             {
                 true => self.register(range, call, u64::MAX).await,
                 false => {
-                    (CallPayload::Watch(call).call(&self.logs.replicated, range, 0, u64::MAX)).await
+                    (CallPayload::Watch(call).call(
+                        &self.logs.replicated,
+                        range,
+                        CallOptions::READ_ONLY,
+                    ))
+                    .await
                 }
             };
             if let Ok((node, fingerprints)) = registered {
@@ -215,9 +221,19 @@ impl<S: Storage, R: Runtime> Watches<S, R> {
             return Err(Outcome::NotLeader(None));
         }
         let read = Command::Watch(keys.clone()).in_database(database);
-        let fingerprints = (self.proposer).run_on_range(range, &read, Consistency::default());
-        let fingerprints = into_reply(fingerprints.await);
-        match self.shards.term_as_leader(range) {
+        // The leadership need not be confirmed yet: the transaction aborts unless it runs in the same term.
+        let current_term = self
+            .shards
+            .inspect(range, Replica::caught_up_leader_term)
+            .flatten();
+        let consistency = Consistency {
+            weak: current_term.is_some(),
+            ..Consistency::default()
+        };
+        let fingerprints =
+            into_reply((self.proposer.run_on_range(range, &read, consistency)).await);
+        let is_same_term = |&term: &Term| current_term.is_none_or(|current| current == term);
+        match self.shards.term_as_leader(range).filter(is_same_term) {
             Some(term) => {
                 let scope = WatchScope {
                     database,

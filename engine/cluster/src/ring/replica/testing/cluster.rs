@@ -12,6 +12,7 @@ use crate::ring::effect::{Effect, Input, Now, Outcome, Record};
 use crate::ring::ids::{Index, LogId, NodeId, RequestId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::{Body, Message};
+use crate::ring::meta::ReadMode;
 use crate::ring::quorum::Quorum;
 use crate::ring::replica::{InvariantChecks, Mutation, Options, Replica, Violations};
 use crate::ring::trace::Event;
@@ -59,6 +60,7 @@ pub(in crate::ring::replica) struct Cluster {
     pub(super) retains_log: bool,
     /// Whether replicas use the messages of semantics version 4 (release 0.2.0).
     pub(super) supports_semantics_v4: bool,
+    pub read_mode: ReadMode,
     /// Violations that the replicas' own invariant checks have reported since the last step.
     invariant_violations: Violations,
     effects: Vec<Effect>,
@@ -112,6 +114,7 @@ impl Cluster {
             last_request: 0,
             events: Vec::new(),
             is_tracing: false,
+            read_mode: ReadMode::Quorum,
             retains_log: false,
             supports_semantics_v4: false,
             invariant_violations,
@@ -191,11 +194,12 @@ impl Cluster {
         self.checker.step += 1;
         let now = self.now_of(id);
         let mut effects = std::mem::take(&mut self.effects);
-        let supports_semantics_v4 = self.supports_semantics_v4;
+        let (supports_semantics_v4, read_mode) = (self.supports_semantics_v4, self.read_mode);
         let Some(replica) = &mut self.node_mut(id).replica else {
             return;
         };
         replica.set_supports_semantics_v4(supports_semantics_v4);
+        replica.set_read_mode(read_mode);
         replica.step(now, input, &mut effects);
         replica.flush(now, &mut effects);
         for effect in effects.drain(..) {

@@ -7,6 +7,7 @@ use super::machine::Command;
 use crate::ring::effect::{ConfigChange, ReadLevel};
 use crate::ring::ids::NodeId;
 use crate::ring::membership::Member;
+use crate::ring::meta::ReadMode;
 use crate::ring::quorum::Quorum;
 use crate::ring::replica::{Mutation, Options, Replica};
 use trilith_store::random::Random;
@@ -106,6 +107,9 @@ impl RandomWalk {
         };
         walker.cluster.is_tracing = self.traced;
         walker.cluster.supports_semantics_v4 = self.seed % 2 == 1;
+        if self.seed % 5 >= 3 {
+            walker.cluster.read_mode = ReadMode::Lease;
+        }
         walker.cluster.retains_log = self.seed % 3 == 1;
         walker.cluster.run(1_000);
         for _ in 0..self.actions {

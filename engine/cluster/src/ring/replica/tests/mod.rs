@@ -4,6 +4,7 @@ mod consensus;
 mod handover;
 mod heartbeats;
 mod invariants;
+mod lease;
 mod membership;
 mod misc_requests;
 mod mutants;

@@ -13,7 +13,7 @@ use super::clocks::Clocks;
 use crate::ring::driver::{Cluster, Consistency, Env, RequestGroup, Shards};
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
-use crate::ring::mux::{ForwardedRequest, MuxInput};
+use crate::ring::mux::{CallOptions, MuxInput};
 use trilith_store::{Runtime, Storage};
 
 /// The log that submits operations to the ranges' replicas, whose leaders replicate each entry to a quorum.
@@ -32,22 +32,13 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
 
     /// Makes one attempt to send a request, such as a script or WATCH, to the driver of a range's remote leader, and
     /// returns the outcome.
-    pub async fn call(
-        &self,
-        range: RangeId,
-        payload: Bytes,
-        min_replicas: u8,
-        deadline_ms: u64,
-    ) -> Outcome {
+    pub async fn call(&self, range: RangeId, payload: Bytes, options: CallOptions) -> Outcome {
         let _announcement = self.cluster.announce_write(payload.len()).await;
-        let call = |request| {
-            let forwarded = ForwardedRequest {
-                request,
-                range,
-                payload,
-                min_replicas,
-            };
-            MuxInput::Call(forwarded, deadline_ms)
+        let call = |request| MuxInput::Call {
+            request,
+            range,
+            payload,
+            options,
         };
         // No timeout here: the replica multiplexer times the request out, unless the leader reports that the request is
         // in progress.

@@ -1,7 +1,7 @@
 //! [Piggybacks](PiggybackedRead) a pipeline's reads on its writes to a replicated range, so that a pipeline that alternates
 //! between reads and writes takes one replication round trip.
 //!
-//! A piggybacked read takes effect right after the preceding write, as if it were logged. That write's commit proves that
+//! A piggybacked read takes effect next to a write of its pipeline, as if it were logged. That write's commit proves that
 //! the leader was still leader after the read arrived, so the read needs no separate leadership confirmation.
 
 use std::sync::Arc;

@@ -129,8 +129,17 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         ops: &[Op<'_>],
         pending: &[usize],
     ) -> bool {
-        let (first, consistency) = (&ops[pending[0]], self.consistency);
-        let (range, level) = (first.range, consistency.read_level());
+        let consistency = self.consistency;
+        let (range, level) = (ops[pending[0]].range, consistency.read_level());
+        let can_piggyback = || piggyback::can_piggyback(shard, range, consistency);
+        let mut own_requests =
+            (pending.iter().map(|&index| &ops[index])).filter(|op| !op.is_piggybacked);
+        // If the leadership has changed since the reads were piggybacked, the next round is planned anew.
+        let first = own_requests.next();
+        let Some(first) = first.filter(|_| !ops[pending[0]].is_piggybacked || can_piggyback())
+        else {
+            return true;
+        };
         // A slow local replica still serves every second attempt, in case no other node is reachable.
         let is_slow = |replica: &Replica| {
             let is_stalled = replica.is_stalled() && !replica.is_leader();
@@ -154,7 +163,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
             level,
         };
         let (input, len) = match first.kind {
-            Kind::Write => self.batch_writes(shard, request, ops, pending),
+            Kind::Write => self.batch_writes(shard, request, first.deadline_ms, ops, pending),
             Kind::Read => (read, pending.len()),
             Kind::AdvanceClock => (MuxInput::Range(range, Input::AdvanceClock { request }), 1),
         };
@@ -177,6 +186,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
         &mut self,
         shard: &mut Shard<S, R>,
         request: RequestId,
+        deadline_ms: u64,
         ops: &[Op<'_>],
         pending: &[usize],
     ) -> (MuxInput, usize) {
@@ -195,7 +205,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
                 Some(command) => {
                     let can_stream = consistency.accepts_streaming;
                     let read = Arc::new(PiggybackedRead::new(command.clone(), can_stream));
-                    reads.push((payloads.len() as u64 - 1, Arc::clone(&read)));
+                    reads.push((payloads.len() as u64, Arc::clone(&read)));
                     self.piggybacked.push((index, read));
                 }
                 None if !op.is_write() || (is_full && op.command.is_some()) => break,
@@ -215,7 +225,7 @@ impl<S: Storage, R: Runtime> PendingRound<S, R> {
             payloads,
             min_replicas: consistency.w,
             has_piggybacked_reads: has_reads,
-            deadline_ms: ops[pending[0]].deadline_ms,
+            deadline_ms,
         };
         (input, len)
     }
@@ -232,8 +242,12 @@ fn assign_outcomes(outcome: Outcome, indexes: &[usize], ops: &mut [Op<'_>]) {
             let rest = is_rest_unknown.then_some(Outcome::Unknown);
             (replies.into_iter(), first, rest)
         }
-        // The first operation is never a piggybacked read.
-        done @ Outcome::Done { .. } => return ops[indexes[0]].outcome = Some(done),
+        done @ Outcome::Done { .. } => {
+            if let Some(&index) = indexes.iter().find(|&&index| !ops[index].is_piggybacked) {
+                ops[index].outcome = Some(done);
+            }
+            return;
+        }
         outcome => (Default::default(), Default::default(), Some(outcome)),
     };
     for &index in indexes {
