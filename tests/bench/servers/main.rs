@@ -4,6 +4,7 @@
 //! be on a real disk.
 
 mod cluster_status;
+mod commands;
 mod dead_data;
 mod deployment;
 mod failover;
@@ -17,6 +18,7 @@ mod quorum;
 mod restart;
 mod table;
 mod train;
+mod turn;
 mod workloads;
 
 use std::io;
@@ -42,6 +44,8 @@ struct Arguments {
 enum Benchmark {
     /// Throughput, p99 latency and CPU time of application workloads, compared with other servers
     Workloads(workloads::Options),
+    /// CPU time of every common command on small and large values, compared with other servers, worst first
+    Commands(commands::Options),
     /// Time to the first reply after kill -9, compared with other servers
     Restart(restart::Options),
     /// Write latency of one client for each choice of N, W and R
@@ -72,6 +76,7 @@ fn main() -> ExitCode {
 fn run(benchmark: &Benchmark) -> io::Result<BenchOutput> {
     match benchmark {
         Benchmark::Workloads(options) => workloads::run(options),
+        Benchmark::Commands(options) => commands::run(options),
         Benchmark::Restart(options) => restart::run(options),
         Benchmark::Quorum(options) => quorum::run(options),
         Benchmark::Failover(options) => failover::run(options),

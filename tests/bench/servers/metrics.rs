@@ -75,6 +75,11 @@ pub fn median(values: impl Iterator<Item = f64>) -> f64 {
     median_and_max(&values.collect::<Vec<_>>()).0
 }
 
+pub fn geometric_mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
+    let count = values.len() as f64;
+    (values.map(f64::ln).sum::<f64>() / count).exp()
+}
+
 pub fn to_ms(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1e3
 }

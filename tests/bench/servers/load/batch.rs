@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `<item>` | The number of the iteration's item |
 //! | `<group>`, `<index>` | That number divided by 16, and the remainder: a small collection and its element |
-//! | `<other-item>` | The number of another, random item |
+//! | `<other-item>`, `<other-group>`, `<other-index>` | The same for another, random item |
 //! | `<random>` | A random number of nine digits |
 //! | `<now>` | A clock that advances by one with each iteration |
 //! | `<window-start>` | That clock, as many iterations ago as there are items |
@@ -72,6 +72,8 @@ impl Values {
             Field::Group => item / GROUP_ITEMS,
             Field::Index => item % GROUP_ITEMS,
             Field::OtherItem => self.random.below(self.items),
+            Field::OtherGroup => self.random.below(self.items) / GROUP_ITEMS,
+            Field::OtherIndex => self.random.below(GROUP_ITEMS),
             Field::Random => 100_000_000 + self.random.below(900_000_000),
             Field::Now => CLOCK_START + self.iterations,
             Field::WindowStart => CLOCK_START + self.iterations - self.items,
@@ -94,6 +96,8 @@ enum Field {
     Group,
     Index,
     OtherItem,
+    OtherGroup,
+    OtherIndex,
     Random,
     Now,
     WindowStart,
@@ -108,6 +112,8 @@ impl Field {
             "group" => (Self::Group, 8),
             "index" => (Self::Index, 2),
             "other-item" => (Self::OtherItem, 9),
+            "other-group" => (Self::OtherGroup, 8),
+            "other-index" => (Self::OtherIndex, 2),
             "random" => (Self::Random, 9),
             "now" => (Self::Now, 12),
             "window-start" => (Self::WindowStart, 12),

@@ -40,7 +40,7 @@ const GET: &str = "GET key:<item>";
 const SET: &str = "SET key:<item> <text:100>";
 const HSET: &str = "HSET hash:<group> field:<index> <text:20>";
 const RATE_LIMIT: &str = "EVALSHA <sha> 1 limit:<group> 600000";
-const RATE_LIMIT_SCRIPT: &str = "local count = redis.call('INCR', KEYS[1]) \
+pub const RATE_LIMIT_SCRIPT: &str = "local count = redis.call('INCR', KEYS[1]) \
     redis.call('PEXPIRE', KEYS[1], ARGV[1]) \
     return {count, redis.call('PTTL', KEYS[1])}";
 

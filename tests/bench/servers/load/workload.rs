@@ -18,6 +18,9 @@ const FILL_ITERATIONS_PER_BATCH: usize = 32;
 pub struct WorkloadClients {
     generator: Generator,
     batches: Batches,
+    items: u64,
+    /// The digest of the workload's script.
+    sha: String,
 }
 
 impl WorkloadClients {
@@ -30,23 +33,33 @@ impl WorkloadClients {
             }
         }
         let items = keys.div_ceil(workload.keys_per_item);
-        let encode = |commands, iterations| RequestBatch::new(commands, iterations, items, &sha);
         let config = Config {
             clients: CONNECTIONS,
             ..Config::default()
         };
         let mut generator = Generator::connect(addresses, config)?;
         let mut batches = Batches {
-            batch: encode(workload.fill, FILL_ITERATIONS_PER_BATCH)?,
+            batch: RequestBatch::new(workload.fill, FILL_ITERATIONS_PER_BATCH, items, &sha)?,
             values: Values::new(items),
             order: ItemOrder::Sequential,
             remaining: items.div_ceil(FILL_ITERATIONS_PER_BATCH as u64),
         };
         generator.run(&mut batches)?;
-        batches.batch = encode(workload.iteration, workload.iterations_per_batch)?;
-        batches.order = ItemOrder::Random;
-        batches.remaining = u64::MAX;
-        Ok(Self { generator, batches })
+        (batches.order, batches.remaining) = (ItemOrder::Random, u64::MAX);
+        let mut clients = Self {
+            generator,
+            batches,
+            items,
+            sha,
+        };
+        clients.set_iteration(workload.iteration, workload.iterations_per_batch)?;
+        Ok(clients)
+    }
+
+    /// Replaces the commands that the clients repeat, `per_batch` times in each round trip.
+    pub fn set_iteration(&mut self, commands: &[&str], per_batch: usize) -> io::Result<()> {
+        self.batches.batch = RequestBatch::new(commands, per_batch, self.items, &self.sha)?;
+        Ok(())
     }
 
     pub fn run(&mut self, duration: Duration) -> io::Result<Stats> {

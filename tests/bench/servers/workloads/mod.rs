@@ -14,16 +14,16 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::value_parser;
-use trilith_tests::process::processor_time;
 
 use crate::deployment::Deployment;
 use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
 use crate::load::{CONNECTIONS, MAX_ITEMS, WorkloadClients};
 use crate::metrics::{BenchOutput, format_thousands};
-use crate::programs::{Comparison, ComparisonArgs, Program, Role, Setup, Topology, turn_order};
+use crate::programs::{Comparison, ComparisonArgs, Program, Role, Setup, Topology};
 use crate::progress::Progress;
+use crate::turn::{Turn, Turns};
 use page_cache::PageCache;
-use report::{Report, Row, Turn};
+use report::{Report, Row};
 
 const DEFAULT_KEYS: u64 = 300_000;
 
@@ -188,12 +188,8 @@ pub fn run(options: &Options) -> io::Result<BenchOutput> {
     Err(io::Error::other(failures.join("\n")))
 }
 
-/// Runs one workload, and returns its turns by server and round. An error starts with the server's name.
-fn measure(
-    workload: &Workload,
-    programs: &[Program],
-    options: &Options,
-) -> io::Result<Vec<Vec<Turn>>> {
+/// Runs one workload. An error starts with the server's name.
+fn measure(workload: &Workload, programs: &[Program], options: &Options) -> io::Result<Turns> {
     let prepare = |program| {
         let server = Deployment::start(program, options.setup())?;
         let clients = WorkloadClients::prepare(&server.addresses, workload, options.keys())?;
@@ -205,36 +201,16 @@ fn measure(
         servers.push(prepare(program).map_err(|error| program.annotate_error(&error))?);
     }
 
-    let mut turns = vec![Vec::new(); servers.len()];
-    for round in 0..options.rounds {
-        for index in turn_order(servers.len(), round) {
-            let (clients, server) = &mut servers[index];
-            let turn = run_turn(clients, server, options);
-            turns[index].push(turn.map_err(|error| programs[index].annotate_error(&error))?);
+    Turns::take(programs, options.rounds, |index| {
+        let (clients, server) = &mut servers[index];
+        if options.memory_mib.is_some() {
+            options.page_cache.prepare(server.directory.path())?;
         }
-    }
-    Ok(turns)
-}
-
-fn run_turn(
-    clients: &mut WorkloadClients,
-    server: &Deployment,
-    options: &Options,
-) -> io::Result<Turn> {
-    if options.memory_mib.is_some() {
-        options.page_cache.prepare(server.directory.path())?;
-    }
-    let own_pid = std::process::id();
-    let (server_before, own_before) = (server.processor_time()?, processor_time(own_pid)?);
-    let stats = clients.run(Duration::from_millis(options.turn_ms))?;
-    let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
-    server.await_idle()?;
-    let server_time = server.processor_time()?.saturating_sub(server_before);
-    Ok(Turn {
-        commands: stats.commands,
-        seconds: stats.elapsed.as_secs_f64(),
-        p99_ms: stats.latencies.quantile_ms(0.99),
-        server_seconds: server_time.as_secs_f64(),
-        generator_seconds: generator_time.as_secs_f64(),
+        Turn::run(
+            clients,
+            server,
+            Duration::from_millis(options.turn_ms),
+            true,
+        )
     })
 }

@@ -1,74 +1,19 @@
 //! The results of the workloads, as a Markdown table, as JSON and as a chart.
-//!
-//! Throughput is never compared across rounds, because the machine's speed changes between them.
 
 use serde_json::{Value, json};
 
 use super::chart;
 use crate::load::catalog::Workload;
-use crate::metrics::{format_thousands, median};
+use crate::metrics::{format_thousands, geometric_mean, median};
 use crate::programs::Comparison;
 use crate::table::Table;
+use crate::turn::{Turn, Turns, processor_us};
 
 const MEAN_LABEL: &str = "geometric mean";
 
-/// The measurements from one server's timed run in one round.
-#[derive(Clone)]
-pub struct Turn {
-    pub commands: u64,
-    pub seconds: f64,
-    /// The p99 round-trip time of a batch.
-    pub p99_ms: f64,
-    /// The server's processor time, until it was idle again.
-    pub server_seconds: f64,
-    pub generator_seconds: f64,
-}
-
-impl Turn {
-    fn per_second(&self) -> f64 {
-        self.commands as f64 / self.seconds
-    }
-
-    fn json(&self) -> Value {
-        json!({
-            "commands": self.commands,
-            "per_second": self.per_second(),
-            "p99_ms": self.p99_ms,
-            "processor_seconds": self.server_seconds,
-            "generator_processor_seconds": self.generator_seconds,
-        })
-    }
-}
-
 pub struct Row {
     pub workload: &'static Workload,
-    /// The turns, indexed by server and round. The first server is Trilith.
-    pub turns: Vec<Vec<Turn>>,
-}
-
-impl Row {
-    /// Trilith's throughput as a multiple of the fastest other server's: the lowest median of per-round ratios.
-    fn throughput_ratio(&self, comparison: &Comparison) -> f64 {
-        let ratio = |&other: &usize| {
-            let rounds = self.turns[0].iter().zip(&self.turns[other]);
-            median(rounds.map(|(trilith, peer)| trilith.per_second() / peer.per_second()))
-        };
-        comparison.others.iter().map(ratio).fold(f64::NAN, f64::min)
-    }
-
-    /// Trilith's processor time per command as a multiple of the lowest of the other servers.
-    fn processor_ratio(&self, comparison: &Comparison) -> f64 {
-        let others = comparison.others.iter();
-        let others = others.map(|&other| processor_us(&self.turns[other]));
-        processor_us(&self.turns[0]) / others.fold(f64::NAN, f64::min)
-    }
-}
-
-/// Returns the CPU time per command over all rounds. A median would omit background work that only some turns trigger.
-fn processor_us(turns: &[Turn]) -> f64 {
-    let seconds: f64 = turns.iter().map(|turn| turn.server_seconds).sum();
-    let commands: u64 = turns.iter().map(|turn| turn.commands).sum();
-    seconds * 1e6 / commands as f64
+    pub turns: Turns,
 }
 
 fn server_cell(turns: &[Turn]) -> String {
@@ -89,20 +34,21 @@ pub struct Report {
 }
 
 impl Report {
-    fn geometric_mean(&self, ratio: impl Fn(&Row) -> f64) -> f64 {
-        let logarithms: f64 = self.rows.iter().map(|row| ratio(row).ln()).sum();
-        (logarithms / self.rows.len() as f64).exp()
-    }
-
     /// Returns the throughput ratio and the CPU time ratio for each comparison.
     fn ratios(&self, row: &Row) -> Vec<f64> {
-        let pair = |others| [row.throughput_ratio(others), row.processor_ratio(others)];
+        let pair = |Comparison { others, .. }: &Comparison| {
+            [
+                row.turns.throughput_ratio(others),
+                row.turns.processor_ratio(others),
+            ]
+        };
         self.comparisons.iter().flat_map(pair).collect()
     }
 
     fn mean_ratios(&self) -> Vec<f64> {
         let columns = 0..2 * self.comparisons.len();
-        let mean = |column: usize| self.geometric_mean(|row| self.ratios(row)[column]);
+        let mean =
+            |column: usize| geometric_mean(self.rows.iter().map(|row| self.ratios(row)[column]));
         columns.map(mean).collect()
     }
 
@@ -121,7 +67,7 @@ impl Report {
                 row.workload.pipeline().to_string(),
             ];
             cells.extend(self.ratios(row).iter().map(|ratio| format!("{ratio:.2}x")));
-            cells.extend(row.turns.iter().map(|turns| server_cell(turns)));
+            cells.extend(row.turns.0.iter().map(|turns| server_cell(turns)));
             table.add_row(cells);
         }
         let mut cells = vec![format!("**{MEAN_LABEL}**"), String::new(), String::new()];
@@ -130,7 +76,10 @@ impl Report {
         cells.resize(columns.len(), String::new());
         table.add_row(cells);
 
-        let turns = self.rows.iter().flat_map(|row| row.turns.iter().flatten());
+        let turns = self
+            .rows
+            .iter()
+            .flat_map(|row| row.turns.0.iter().flatten());
         let generator_shares = turns.map(|turn| turn.generator_seconds / turn.seconds);
         format!(
             "{}\n\n{}\n\
@@ -155,7 +104,7 @@ impl Report {
             json!({
                 "name": row.workload.name,
                 "ratios": ratios(self.ratios(row)),
-                "turns": row.turns.iter().map(rounds).collect::<Value>(),
+                "turns": row.turns.0.iter().map(rounds).collect::<Value>(),
             })
         });
         json!({
@@ -169,10 +118,10 @@ impl Report {
     /// The throughput ratios of the first comparison, as SVG.
     pub fn chart(&self) -> String {
         let comparison = &self.comparisons[0];
-        let ratio = |row: &Row| row.throughput_ratio(comparison);
+        let ratio = |row: &Row| row.turns.throughput_ratio(&comparison.others);
         let rows = self.rows.iter();
         let mut bars: Vec<_> = rows.map(|row| (row.workload.name, ratio(row))).collect();
-        bars.push((MEAN_LABEL, self.geometric_mean(ratio)));
+        bars.push((MEAN_LABEL, geometric_mean(self.rows.iter().map(ratio))));
         let title = format!("Trilith's throughput vs. {}", comparison.name);
         chart::svg(&title, &bars)
     }
@@ -194,7 +143,7 @@ mod tests {
         };
         Row {
             workload: &LEADERBOARD,
-            turns: servers.map(|turns| turns.map(turn).to_vec()).to_vec(),
+            turns: Turns(servers.map(|turns| turns.map(turn).to_vec()).to_vec()),
         }
     }
 

@@ -1,0 +1,63 @@
+//! The data sets and cases in `cases.txt`.
+
+/// Keys of one shape, and the cases that run on them in order.
+#[derive(Default)]
+pub struct DataSet {
+    pub name: &'static str,
+    /// The weight of one item against `--keys`.
+    pub keys_per_item: u64,
+    /// Commands that run once, before the items are created.
+    pub setup: Vec<&'static str>,
+    /// The commands that create one item.
+    pub fill: &'static [&'static str],
+    pub cases: Vec<Case>,
+}
+
+/// A command, or a few commands that undo each other.
+pub struct Case {
+    pub commands: Vec<&'static str>,
+    pub is_write: bool,
+}
+
+impl Case {
+    /// The names of the commands.
+    pub fn name(&self) -> String {
+        let names = self
+            .commands
+            .iter()
+            .filter_map(|command| command.split(' ').next());
+        Vec::from_iter(names).join(" + ")
+    }
+}
+
+/// Parses `cases.txt`.
+pub fn data_sets() -> Vec<DataSet> {
+    let mut sets: Vec<DataSet> = Vec::new();
+    let lines = include_str!("cases.txt").lines();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        if let Some((name, weight)) = line
+            .strip_prefix('[')
+            .and_then(|rest| rest.split_once("] "))
+        {
+            sets.push(DataSet {
+                name,
+                keys_per_item: weight.parse().expect("a weight is a number"),
+                ..DataSet::default()
+            });
+            continue;
+        }
+        let set = sets.last_mut().expect("a data set comes first");
+        let (kind, commands) = line.split_once(' ').expect("a line has commands");
+        let commands = Vec::from_iter(commands.split("; "));
+        match kind {
+            "setup" => set.setup = commands,
+            "fill" => set.fill = commands.leak(),
+            "read" | "write" => set.cases.push(Case {
+                commands,
+                is_write: kind == "write",
+            }),
+            _ => panic!("unknown kind of line: {line}"),
+        }
+    }
+    sets
+}
