@@ -58,6 +58,8 @@ impl Digest {
                 PeerMessage::LedRanges(_)
                 | PeerMessage::Health(_)
                 | PeerMessage::ExtendDeadline { .. }
+                | PeerMessage::ConfirmLeader { .. }
+                | PeerMessage::LeaderConfirmed { .. }
                 | PeerMessage::Quota(_)
                 | PeerMessage::LargeTransfer(_)
                 | PeerMessage::KeyLock { .. }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
 use super::ids::{Index, LogId, NodeId, RequestId, Term};
+use super::membership::Member;
 use super::message::{Message, ScrubSpan, SnapshotHeader};
 use super::quorum::Quorum;
 use super::trace::Event;
@@ -144,6 +145,15 @@ pub enum Input {
         request: RequestId,
         /// The required consistency.
         level: ReadLevel,
+    },
+    /// A client's strong read, after whose arrival a follower has confirmed this replica's leadership.
+    ConfirmedRead {
+        /// The request to reply to.
+        request: RequestId,
+        /// The term that was confirmed.
+        term: Term,
+        /// The follower.
+        by: Member,
     },
     /// Advances the log's latest timestamp, because a read found a key that may have expired since that timestamp. Only the
     /// leader accepts this input. The read is repeated at the index in the reply.

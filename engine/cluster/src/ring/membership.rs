@@ -5,12 +5,16 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::entry::Content;
 use super::ids::{Index, LogId, NodeId};
 use super::quorum::Quorum;
 use trilith_store::sorted::{SortedSet, sort_short};
 use trilith_store::{Error, Result};
+
+/// A list with one item per member of a range, which needs no allocation at the usual numbers of replicas.
+pub(crate) type PerMember<T> = SmallVec<[T; 6]>;
 
 /// Identifies a replica in a configuration. A node that is removed and added again is a different member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -62,7 +66,7 @@ impl Voters {
 
     /// Returns the highest value that at least `required` members have reached.
     fn quorum_value(&self, required: u8, value: impl Fn(Member) -> u64) -> u64 {
-        let mut values: Vec<u64> = self.members.iter().map(|&member| value(member)).collect();
+        let mut values: PerMember<u64> = self.members.iter().map(|&member| value(member)).collect();
         sort_short(&mut values, |&value| value);
         let index = values.len().checked_sub(usize::from(required.max(1)));
         index.map_or(0, |index| values[index])

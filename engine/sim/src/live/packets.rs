@@ -83,6 +83,8 @@ impl HeartbeatFilter {
             | PeerMessage::LedRanges(_)
             | PeerMessage::Health(_)
             | PeerMessage::Quota(_)
+            | PeerMessage::ConfirmLeader { .. }
+            | PeerMessage::LeaderConfirmed { .. }
             | PeerMessage::Waiters(_) => false,
             _ => true,
         }
@@ -109,6 +111,8 @@ pub(super) fn summary_of(message: &PeerMessage) -> MessageSummary {
         PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => {
             ("knock", Some(*range), 0, 0)
         }
+        PeerMessage::ConfirmLeader { .. } => ("heartbeat", None, 0, 0),
+        PeerMessage::LeaderConfirmed { .. } => ("report", None, 0, 0),
         PeerMessage::StatusQuery(inquiry) => ("knock", Some(inquiry.range), 0, 0),
         PeerMessage::MapGossip
         | PeerMessage::Watches { .. }
@@ -208,6 +212,10 @@ pub(super) fn view(message: &PeerMessage) -> MessageView {
         PeerMessage::LedRanges(led) => vec![("ranges", led.len().to_string())],
         PeerMessage::Waiters(waiters) => vec![("waiters", waiters.len().to_string())],
         PeerMessage::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
+        PeerMessage::ConfirmLeader { claims, .. } => vec![("ranges", claims.len().to_string())],
+        PeerMessage::LeaderConfirmed { refused, .. } => {
+            vec![("refused", refused.len().to_string())]
+        }
         PeerMessage::Quota(bytes) => vec![("quota", bytes.to_string())],
         PeerMessage::KeyLock { keys, .. } => vec![("keys", keys.len().to_string())],
         PeerMessage::Health(report) => vec![("condition", report.condition.name().to_owned())],

@@ -104,6 +104,10 @@ impl<S: Storage, R: Runtime> Components<S, R> {
                 self.executor.key_locks.on_remote_lock(owner, keys)
             }
             PeerMessage::Pages(request) => self.pages.serve(from, request),
+            PeerMessage::ConfirmLeader { request, claims } => {
+                let refused = self.shards.unconfirmed_ranges(&claims);
+                (self.cluster).notify(from, PeerMessage::LeaderConfirmed { request, refused });
+            }
             PeerMessage::ReadResponse {
                 request,
                 mut outcome,
@@ -139,7 +143,9 @@ impl<S: Storage, R: Runtime> Components<S, R> {
             | PeerMessage::RequestWithDeadline { forwarded, .. } => forwarded.range,
             PeerMessage::StatusQuery(inquiry) => inquiry.range,
             PeerMessage::Probe(range, _) | PeerMessage::ExtendDeadline { range, .. } => *range,
-            PeerMessage::Response { request, .. } | PeerMessage::Status { request, .. } => {
+            PeerMessage::Response { request, .. }
+            | PeerMessage::Status { request, .. }
+            | PeerMessage::LeaderConfirmed { request, .. } => {
                 return self.shards.shard_of_request(*request);
             }
             _ => return 0,

@@ -75,6 +75,13 @@ impl OutboundRequests {
         self.next_attempt_id = self.next_attempt_id - self.next_attempt_id % count + index;
         self.attempt_id_stride = count;
     }
+
+    /// Returns a new id for a message that expects a response.
+    pub(super) fn next_id(&mut self) -> RequestId {
+        let id = self.next_attempt_id;
+        self.next_attempt_id += self.attempt_id_stride;
+        id
+    }
 }
 
 impl OutboundRequest {
@@ -195,8 +202,7 @@ impl ReplicaMux {
         pending.tracker = self.track(pending.range);
         let clock = self.peers.clocks.get(&next);
         // A deadline needs the target's clock. The meta range is exempt: a joining node knows no peer's clock yet.
-        let awaits_clock =
-            clock.is_none() && self.supports_request_deadlines() && pending.range != META;
+        let awaits_clock = clock.is_none() && self.supports_semantics_v5() && pending.range != META;
         if awaits_clock || (pending.has_piggybacked_reads && !self.can_resolve_locally(&pending)) {
             return out.push(pending.reply(Outcome::NotLeader(None)));
         }
@@ -206,8 +212,7 @@ impl ReplicaMux {
             // Releases before 0.2.0 do not support batches. The driver resubmits the rest.
             pending.payloads.truncate(1);
         }
-        let attempt_id = self.outbound.next_attempt_id;
-        self.outbound.next_attempt_id += self.outbound.attempt_id_stride;
+        let attempt_id = self.outbound.next_id();
         let message = self.message_for(&pending, attempt_id, deadline);
         self.outbox.add(next, message);
         pending.targets.push(next);
@@ -444,6 +449,9 @@ impl ReplicaMux {
         level: ReadLevel,
         out: &mut Vec<MuxEffect>,
     ) {
+        if self.share_confirmation(now, request, range, level) {
+            return;
+        }
         if self.replicas.contains_key(&range) {
             return self.step_range(now, range, Input::Read { request, level }, out);
         }

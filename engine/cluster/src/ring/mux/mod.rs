@@ -4,6 +4,7 @@
 //! leader's request, and forwards client requests to leaders. Like a replica it does no I/O: the driver executes its
 //! effects.
 
+mod confirmations;
 mod deadline;
 mod forward;
 mod interface;
@@ -24,6 +25,7 @@ use super::replica::{Options, RecoveredReplica, Replica};
 use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, sort_unstable};
 
+use confirmations::Confirmations;
 use forward::{OutboundRequest, OutboundRequests};
 use pacer::MovePacer;
 use packet::PacketQueue;
@@ -34,8 +36,8 @@ use throttle::Throttle;
 pub use deadline::{Deadline, PeerClock};
 pub use interface::{CallOptions, MuxEffect, MuxInput, PeerView};
 pub use packet::{
-    ForwardedRead, ForwardedRequest, OldestWaiter, Packet, PageRequest, PeerMessage, RequestKind,
-    RequestStatus, StatusQuery,
+    ForwardedRead, ForwardedRequest, LeadershipClaim, OldestWaiter, Packet, PageRequest,
+    PeerMessage, RequestKind, RequestStatus, StatusQuery,
 };
 pub(crate) use pauses::{MAX_TICK_GAP_MS, PauseDetector};
 pub use reconcile::MoveProgress;
@@ -65,6 +67,7 @@ pub struct ReplicaMux {
     outbound: OutboundRequests,
     pauses: PauseDetector,
     inbound: InboundRequests,
+    confirmations: Confirmations,
     outbox: PacketQueue,
     reconciler: Reconciler,
     throttle: Throttle,
@@ -90,6 +93,7 @@ impl ReplicaMux {
             outbound: OutboundRequests::new(rng.next()),
             pauses: PauseDetector::default(),
             inbound: InboundRequests::default(),
+            confirmations: Confirmations::default(),
             rng,
             replicas: SortedMap::new(),
             raft_bypassed: SortedMap::new(),
@@ -226,6 +230,7 @@ impl ReplicaMux {
         }
         self.dirty = dirty;
         self.dispatch_snapshot_reads(out);
+        self.send_confirmation_queries(now);
         let packets = self.outbox.take(self.id, self.map_version());
         out.extend(packets.map(MuxEffect::Packet));
     }
@@ -239,6 +244,7 @@ impl ReplicaMux {
         self.step_all(now, &Input::Tick, out);
         self.tick_outbound(now, out);
         self.inbound.expire(now);
+        self.expire_confirmations(now, out);
         self.update_pacer(now);
         self.reconcile(now, out);
         self.probe_for_orphans(now);
@@ -355,8 +361,12 @@ impl ReplicaMux {
                 PeerMessage::Response { request, outcome } => {
                     self.handle_response(now, request, outcome, out);
                 }
+                PeerMessage::LeaderConfirmed { request, refused } => {
+                    self.handle_confirmation(now, (packet.from, request), &refused, out);
+                }
                 // Handled by the driver.
                 PeerMessage::LedRanges(_)
+                | PeerMessage::ConfirmLeader { .. }
                 | PeerMessage::Health(_)
                 | PeerMessage::Quota(_)
                 | PeerMessage::LargeTransfer(_)

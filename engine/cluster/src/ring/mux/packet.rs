@@ -7,7 +7,7 @@ use super::deadline::Deadline;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::entry::EntryExt as _;
 use crate::ring::health::HealthReport;
-use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
+use crate::ring::ids::{Index, LogId, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::{Body, Message};
 use crate::ring::meta::ClusterMap;
@@ -135,6 +135,31 @@ pub enum PeerMessage {
         /// The new deadline.
         deadline: Deadline,
     },
+    /// Asks the receiver to confirm that it still follows the sender in some ranges. Handled by the driver.
+    ConfirmLeader {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The ranges and their terms.
+        claims: Vec<LeadershipClaim>,
+    },
+    /// The response to `ConfirmLeader`.
+    LeaderConfirmed {
+        /// The id that the requesting node assigned.
+        request: RequestId,
+        /// The ranges that are not confirmed.
+        refused: Vec<RangeId>,
+    },
+}
+
+/// A node's claim to lead a range, addressed to one of the range's followers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeadershipClaim {
+    /// The range.
+    pub range: RangeId,
+    /// The leader's term.
+    pub term: Term,
+    /// The incarnation of the follower's replica.
+    pub follower: LogId,
 }
 
 /// An operation on a large reply that the receiver retains for paging.

@@ -70,8 +70,8 @@ impl ReplicaMux {
         self.map().is_some_and(|map| map.semantics >= 4)
     }
 
-    /// Whether every member reports its clock, and honours deadlines.
-    pub(super) fn supports_request_deadlines(&self) -> bool {
+    /// Whether every member supports semantics version 5 (release 0.3.0).
+    pub(super) fn supports_semantics_v5(&self) -> bool {
         self.map().is_some_and(|map| map.semantics >= SEMANTICS_0_3)
     }
 

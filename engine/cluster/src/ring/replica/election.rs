@@ -446,9 +446,10 @@ impl Replica {
         if self.has_mutation(Mutation::IgnoreIncarnation) {
             return None;
         }
-        let at = self.failover_safe_configuration_id()?;
-        let known = self.log.configuration().member(member.node);
-        (known != Some(member) && member.incarnation < at).then_some(at)
+        if self.log.configuration().member(member.node) == Some(member) {
+            return None;
+        }
+        (self.failover_safe_configuration_id()).filter(|&at| member.incarnation < at)
     }
 
     fn handle_removal_notice(&mut self, at: LogId) {

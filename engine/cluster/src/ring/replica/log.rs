@@ -20,6 +20,10 @@ pub(super) struct MemoryLog {
     /// The timestamp of `base`, or of a later applied entry.
     base_time_ms: u64,
     entries: VecDeque<Arc<Entry>>,
+    /// The last entry's id and timestamp. Nearly every step needs them, and with many ranges the entry itself is seldom in
+    /// the CPU cache.
+    last: LogId,
+    last_time_ms: u64,
     bytes: usize,
     /// The configurations, oldest first, each with the index at which it takes effect. Never empty.
     configurations: Vec<(Index, Configuration)>,
@@ -37,6 +41,8 @@ impl MemoryLog {
             base,
             base_time_ms: time_ms,
             entries: VecDeque::new(),
+            last: base,
+            last_time_ms: time_ms,
             bytes: 0,
             configurations,
             terms: Vec::new(),
@@ -58,7 +64,7 @@ impl MemoryLog {
     }
 
     pub(super) fn last(&self) -> LogId {
-        self.entries.back().map_or(self.base, |entry| entry.id())
+        self.last
     }
 
     pub(super) fn base(&self) -> LogId {
@@ -67,8 +73,7 @@ impl MemoryLog {
 
     /// The timestamp of the last entry.
     pub(super) fn last_time_ms(&self) -> u64 {
-        let last = self.entries.back();
-        last.map_or(self.base_time_ms, |entry| entry.time_ms)
+        self.last_time_ms
     }
 
     /// The approximate size of the entries in memory.
@@ -94,7 +99,9 @@ impl MemoryLog {
 
     /// The term of the entry at an index, if it is known.
     pub(super) fn term_at(&self, index: Index) -> Option<Term> {
-        if index == self.base.index {
+        if index == self.last.index {
+            return Some(self.last.term);
+        } else if index == self.base.index {
             return Some(self.base.term);
         }
         self.entry(index).map(|entry| entry.term)
@@ -132,6 +139,7 @@ impl MemoryLog {
         if let Some(configuration) = entry.configuration() {
             self.configurations.push((entry.index, configuration));
         }
+        (self.last, self.last_time_ms) = (entry.id(), entry.time_ms);
         self.entries.push_back(entry);
     }
 
@@ -143,7 +151,11 @@ impl MemoryLog {
         self.configurations
             .retain(|&(index, _)| index < from || index == 0);
         self.terms.retain(|term_start| term_start.index < from);
-        self.record_term(self.last());
+        (self.last, self.last_time_ms) = match self.entries.back() {
+            Some(entry) => (entry.id(), entry.time_ms),
+            None => (self.base, self.base_time_ms),
+        };
+        self.record_term(self.last);
         removed
     }
 
@@ -181,9 +193,9 @@ impl MemoryLog {
     /// Evicts all entries, and continues the log after `last`.
     pub(super) fn reset_to(&mut self, last: LogId, time_ms: u64) {
         self.evict_before(Index::MAX);
-        self.base = last;
+        (self.base, self.base_time_ms) = (last, time_ms);
+        (self.last, self.last_time_ms) = (last, time_ms);
         self.record_term(last);
-        self.base_time_ms = time_ms;
     }
 
     /// The configuration in effect: the newest, committed or not (rule 8).

@@ -16,6 +16,7 @@ mod assertions;
 mod catch_up;
 mod change;
 mod clock;
+mod confirmers;
 mod disk;
 mod election;
 mod follower;
@@ -371,6 +372,7 @@ impl Replica {
             } => self.commit_exclusive(request, payload, min_replicas, deadline_ms),
             Input::ResumeWrites => self.resume_writes(),
             Input::Read { request, level } => self.read(request, level),
+            Input::ConfirmedRead { request, term, by } => self.read_confirmed(request, term, by),
             Input::AdvanceClock { request } => self.advance_log_time(request),
             Input::StepClockBack(swept) => self.step_clock_back(swept),
             Input::Applied { upto, replies } => self.on_applied(upto, replies),
@@ -537,6 +539,7 @@ pub(super) fn request_id_of(input: &Input) -> Option<RequestId> {
         | Input::PauseWrites { request }
         | Input::CommitExclusive { request, .. }
         | Input::Read { request, .. }
+        | Input::ConfirmedRead { request, .. }
         | Input::AdvanceClock { request }
         | Input::Recover { request }
         | Input::ChangeConfig { request, .. } => Some(*request),

@@ -6,12 +6,12 @@
 use std::collections::VecDeque;
 
 use super::Options;
-use super::leadership::{FollowerProgress, Leadership};
+use super::leadership::Leadership;
 use super::lease::Lease;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, InvalidRequest, Outcome, ReadLevel, Rejection};
 use crate::ring::entry::Content;
-use crate::ring::ids::{Index, NodeId, RequestId};
+use crate::ring::ids::{Index, NodeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
 use crate::ring::meta::ReadMode;
@@ -52,7 +52,7 @@ struct PendingRead {
     /// The read index; `None` until the leader has committed an entry of its own term.
     index: Option<Index>,
     requester: Requester,
-    /// The follower whose read index request counts as its confirmation of the leader.
+    /// A follower that has confirmed the leader since the read arrived, for example by requesting the read index.
     confirmer: Option<Member>,
     min_replicas: u8,
     since_ms: u64,
@@ -210,6 +210,14 @@ impl Replica {
         }
     }
 
+    /// Starts a strong read for which `follower` has already confirmed that it follows the leader of `term`.
+    pub(super) fn read_confirmed(&mut self, request: RequestId, term: Term, follower: Member) {
+        match self.is_leader() && self.state.term == term {
+            true => self.start_read(Requester::Client(request), Some(follower), 0),
+            false => self.read(request, ReadLevel::Strong { min_replicas: 0 }),
+        }
+    }
+
     fn read_weak(&mut self, request: RequestId) {
         let since_seen_ms = self
             .follower_state
@@ -264,8 +272,7 @@ impl Replica {
         let Some(&ReadBatch { min_replicas, .. }) = self.reads.awaiting_index.get(&token) else {
             return;
         };
-        let confirms =
-            self.supports_semantics_v4 && !self.state.may_have_lost_entries && !self.is_read_only;
+        let confirms = self.supports_semantics_v4 && self.may_confirm();
         self.send_to_leader(match confirms {
             true => Body::ConfirmingIndexRequest {
                 token,
@@ -348,13 +355,9 @@ impl Replica {
         }
         let pending = leadership.read_rounds.pending.iter();
         let min_replicas = pending.map(|read| read.min_replicas).max()?;
-        let configuration = self.log.configuration();
-        let suffices = |follower: &&FollowerProgress| {
-            let responds = |member| member == self.me || member == follower.member;
-            follower.can_acknowledge()
-                && configuration.has_leadership_confirmation_quorum(min_replicas, responds)
-        };
-        let candidates = leadership.followers.values().filter(suffices);
+        let followers = leadership.followers.values();
+        let candidates =
+            followers.filter(|follower| self.can_confirm_alone(follower, min_replicas));
         let best = candidates.max_by_key(|follower| follower.round)?;
         Some(best.member.node)
     }

@@ -10,7 +10,7 @@ use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId};
-use crate::ring::membership::Member;
+use crate::ring::membership::{Member, PerMember};
 use crate::ring::message::{Append, Body, FollowerReport, LogMismatch};
 use crate::ring::trace::Event;
 
@@ -77,9 +77,9 @@ impl Replica {
         }
     }
 
-    pub(super) fn follower_ids(&self) -> Vec<NodeId> {
+    pub(super) fn follower_ids(&self) -> PerMember<NodeId> {
         let Role::Leader(leadership) = &self.role else {
-            return Vec::new();
+            return PerMember::new();
         };
         leadership.followers.keys().copied().collect()
     }

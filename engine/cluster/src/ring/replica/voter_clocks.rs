@@ -89,6 +89,20 @@ pub(super) struct FollowerClock {
     next_report_ms: u64,
 }
 
+impl FollowerClock {
+    /// Estimates the follower's response time: the round trip of the last sample, plus the wait for the next one so far.
+    pub(super) fn latency_ms(&self, now: Now) -> u64 {
+        let Some(sample) = self.sample else {
+            return u64::MAX;
+        };
+        let since_ms = self
+            .pending_sample_round
+            .map_or(now.monotonic_ms, |(_, ms)| ms);
+        sample.received_ms.saturating_sub(sample.sent_ms)
+            + now.monotonic_ms.saturating_sub(since_ms)
+    }
+}
+
 /// A follower's wall clock, read at some point between two readings of the leader's monotonic clock.
 #[derive(Clone, Copy)]
 struct Sample {

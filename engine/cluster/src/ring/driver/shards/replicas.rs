@@ -2,6 +2,7 @@
 
 use super::Shards;
 use crate::ring::ids::{META, NodeId, RangeId, Term};
+use crate::ring::mux::LeadershipClaim;
 use crate::ring::replica::Replica;
 use trilith_redis::Mode;
 use trilith_store::sorted::sort_cold;
@@ -32,6 +33,16 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
         }
         sort_cold(&mut ranges, Ord::cmp);
         ranges
+    }
+
+    /// The ranges in which the local replica cannot confirm another node's claim to lead.
+    pub fn unconfirmed_ranges(&self, claims: &[LeadershipClaim]) -> Vec<RangeId> {
+        let is_unconfirmed = |claim: &&LeadershipClaim| {
+            let confirms = |replica: &Replica| replica.confirms_term(claim.term, claim.follower);
+            !self.replica_matches(claim.range, confirms)
+        };
+        let unconfirmed = claims.iter().filter(is_unconfirmed);
+        unconfirmed.map(|claim| claim.range).collect()
     }
 
     pub fn has_replica(&self, range: RangeId) -> bool {

@@ -10,8 +10,8 @@ use trilith_cluster::ring::lineage::{AdmissionVerdict, Lineage, LineageClaim};
 use trilith_cluster::ring::message::{Body, Message, ScrubSpan};
 use trilith_cluster::ring::meta::{Proposal, encode_map, encode_proposal};
 use trilith_cluster::ring::mux::{
-    Deadline, ForwardedRead, ForwardedRequest, OldestWaiter, Packet, PageRequest, PeerMessage,
-    RequestKind, RequestStatus, StatusQuery,
+    Deadline, ForwardedRead, ForwardedRequest, LeadershipClaim, OldestWaiter, Packet, PageRequest,
+    PeerMessage, RequestKind, RequestStatus, StatusQuery,
 };
 use trilith_cluster::ring::{LogId, Mode, NodeId};
 use trilith_frontend::broadcast::Broadcast;
@@ -169,7 +169,18 @@ fn health() -> Vec<PeerMessage> {
         range: 3,
         deadline,
     };
-    let mut messages = vec![PeerMessage::Health(report.into()), extend];
+    let claim = LeadershipClaim {
+        range: 3,
+        term: 2,
+        follower: LogId::default(),
+    };
+    let (request, claims, refused) = (8, vec![claim], vec![3]);
+    let mut messages = vec![
+        PeerMessage::Health(report.into()),
+        extend,
+        PeerMessage::ConfirmLeader { request, claims },
+        PeerMessage::LeaderConfirmed { request, refused },
+    ];
     for message in forwarding() {
         if let PeerMessage::RequestInTerm {
             forwarded,

@@ -6,6 +6,7 @@ mod builds;
 pub(crate) mod builds_model;
 mod call_encoding;
 mod coalescing;
+mod confirmations;
 mod pipelines;
 mod round_trips;
 mod scripts;
