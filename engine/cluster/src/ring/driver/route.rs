@@ -177,7 +177,9 @@ impl<S: Storage, R: Runtime> Router<S, R> {
             route
         };
         let mut routes = Vec::from_iter(commands.iter().enumerate().map(route));
-        if routes.len() > 1 && routes.contains(&Route::SHARED_OVERLAY) && !consistency.weak {
+        // A coalesced write that changes nothing has no entry, for whose replicas it could wait.
+        let may_coalesce = !consistency.weak && consistency.w == 0;
+        if routes.len() > 1 && routes.contains(&Route::SHARED_OVERLAY) && may_coalesce {
             self.coalesce(commands, &mut routes);
         }
         routes

@@ -101,7 +101,12 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             .filter(|(_, progress)| progress.has_written)
             .map(|(job, _)| self.deadline_ms(job, ranges[0]))
             .min();
-        let (effects, consistency) = (&mut output.effects, batch.consistency());
+        let effects = &mut output.effects;
+        // A write that changes nothing is not logged here, but must still not be answered from a deposed leader's state.
+        let consistency = match effects.payloads.is_empty() && batch.has_writes_or_watches() {
+            true => batch.consistency().strong(),
+            false => batch.consistency(),
+        };
         (exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX))).await?;
         if log.is_solo() {
             // The effects are applied, so the replies remain valid even if logging the expiry fails.

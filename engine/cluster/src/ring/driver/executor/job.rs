@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -59,6 +60,8 @@ pub struct Job {
     pub scans: Mutex<ScanCache>,
     pub searches: Mutex<SearchResults>,
     pub result: Mutex<Option<Result<Progress, Outcome>>>,
+    /// The task that waits for another task to run the job.
+    pub waker: Mutex<Option<Waker>>,
 }
 
 /// The result of running a prefix of a job's commands.
@@ -129,7 +132,9 @@ impl Job {
 
     /// Takes the job's result. The outcome is unknown if the task that ran the job was dropped before it stored one.
     pub fn take_result(&self) -> Result<Progress, Outcome> {
-        self.result.lock().take().unwrap_or(Err(Outcome::Unknown))
+        // The job must stay finished: a task that has failed it may still be running its batch.
+        let result = self.result.lock().replace(Err(Outcome::Unknown));
+        result.unwrap_or(Err(Outcome::Unknown))
     }
 
     /// Fails the job, unless it already has a result.
@@ -192,6 +197,22 @@ impl Job {
     pub fn is_finished(&self) -> bool {
         self.result.lock().is_some()
     }
+
+    /// Checks for the job's result. The task that stores it must then call [`Self::wake`].
+    pub fn poll_finished(&self, context: &Context<'_>) -> Poll<()> {
+        let mut waker = self.waker.lock();
+        if self.is_finished() {
+            return Poll::Ready(());
+        }
+        *waker = Some(context.waker().clone());
+        Poll::Pending
+    }
+
+    pub fn wake(&self) {
+        if let Some(waker) = self.waker.lock().take() {
+            waker.wake();
+        }
+    }
 }
 
 /// Whether a command is a read that needs no overlay, and so is in a job only if it was coalesced with it.
@@ -222,6 +243,12 @@ impl<'a> JobBatch<'a> {
     pub fn large_command(self) -> Option<&'a Command> {
         let first = self.commands().next();
         first.filter(|command| self.first().is_slow && command.first_script().is_none())
+    }
+
+    /// Whether any command has watches, or is a write other than a script. A script that writes nothing counts as a read.
+    pub fn has_writes_or_watches(self) -> bool {
+        let is_write = |command: &Command| command.is_write() && command.first_script().is_none();
+        (self.commands()).any(|command| is_write(command) || command.has_watches())
     }
 
     /// The strictest consistency among the jobs.

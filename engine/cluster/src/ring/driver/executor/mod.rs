@@ -20,8 +20,10 @@ mod slow;
 
 pub use group::CommandGroup;
 
+use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::Poll;
 
 use async_lock::Semaphore;
 use parking_lot::Mutex;
@@ -45,6 +47,18 @@ struct JobQueue {
     jobs: Mutex<Vec<Arc<Job>>>,
     /// A FIFO lock whose holder runs all queued jobs.
     run_lock: FifoLock,
+}
+
+impl JobQueue {
+    /// Waits for the lock. Returns `None` if an earlier holder runs `job`.
+    async fn turn_unless_finished(&self, job: &Job) -> Option<FifoGuard<'_>> {
+        let mut turn = pin!(self.run_lock.acquire());
+        poll_fn(|context| match job.poll_finished(context) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending => turn.as_mut().poll(context).map(Some),
+        })
+        .await
+    }
 }
 
 /// Boxes a task to erase its type. Otherwise the callers' futures would be nested too deeply for the compiler.
@@ -136,10 +150,13 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             queue.jobs.lock().push(Arc::clone(job));
             // Yield, so that jobs queued by other tasks can share one log entry.
             self.env.runtime.let_others_go().await;
-            let _turn = queue.run_lock.acquire().await;
-            let jobs = (!job.is_finished()).then(|| std::mem::take(&mut *queue.jobs.lock()));
-            if let Some(jobs) = jobs.filter(|jobs| !jobs.is_empty()) {
-                boxed(self.run_jobs(JobBatch(&jobs))).await;
+            if let Some(_turn) = queue.turn_unless_finished(job).await {
+                let jobs = std::mem::take(&mut *queue.jobs.lock());
+                if !jobs.is_empty() {
+                    boxed(self.run_jobs(JobBatch(&jobs))).await;
+                }
+                // Waking all tasks together lets their replies go out in a burst, and frees the lock for the next batch.
+                jobs.iter().for_each(|job| job.wake());
             }
         } else {
             boxed(self.run_jobs(JobBatch(std::slice::from_ref(job)))).await;

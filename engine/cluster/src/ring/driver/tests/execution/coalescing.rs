@@ -137,3 +137,23 @@ fn a_coalesced_read_is_not_logged_and_fails_if_the_response_is_lost() {
     assert!(replies[1].contains("TRYAGAIN"), "{replies:?}");
     assert!((1..2_000).contains(&*logged_bytes.lock()));
 }
+
+/// With R = 1, a leader serves reads without a confirmation.
+#[test]
+fn a_deposed_leader_does_not_answer_a_coalesced_write_that_changes_nothing_there() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 2, 1));
+    let [leader, follower] = roles(&cluster);
+    cluster.query(leader, "SET k old");
+    let (deposed, successor) = (cluster.node(leader).id(), cluster.node(follower).id());
+    cluster.network.set_tap(move |packet| {
+        let is_news = |message: &PeerMessage| matches!(message, PeerMessage::Replica(_));
+        let is_deaf = packet.to == deposed;
+        (packet.messages).retain(|message| !(is_deaf && is_news(message)));
+    });
+    cluster.node(leader).hand_over(0, Some(successor));
+    cluster.wait_until("a successor", |cluster| cluster.node(follower).leads(0));
+    assert_eq!(cluster.query(follower, "SET new 1"), Reply::OK);
+    assert!(cluster.node(leader).leads(0));
+    let replies = cluster.run_pipeline(leader, &["DEL new", "EVAL GET k"]);
+    assert_ne!(replies[0], ":0");
+}
