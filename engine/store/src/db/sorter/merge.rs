@@ -7,11 +7,30 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 
 use crate::codec::Decoder;
-use crate::{Error, Reader, Result, Storage, crc32};
+use crate::lsm::sstable::frame::unframe;
+use crate::{Error, Reader, Result, Storage};
+
+/// Reads the blocks of a scratch file.
+pub(super) struct BlockReader<F> {
+    pub reader: F,
+    pub id: u64,
+}
+
+impl<F: Reader> BlockReader<F> {
+    async fn read(&self, start: u64, end: u64) -> Result<Bytes> {
+        let len = (end - start) as u32;
+        let stored = match self.reader.read_now(start, len) {
+            Some(read) => read?,
+            None => self.reader.read_at(start, len).await?,
+        };
+        let block = unframe(&stored, self.id, start);
+        block.map_err(|error| Error::corrupt("reading a temporary file", error.0))
+    }
+}
 
 /// An iterator over a sorter's records in key order.
 pub struct SortedRecords<'a, S: Storage> {
-    reader: Option<S::Reader>,
+    reader: Option<BlockReader<S::Reader>>,
     cursors: BinaryHeap<Box<RunReader<'a>>>,
     /// Whether the record at the top of the heap has been consumed.
     is_consumed: bool,
@@ -47,18 +66,9 @@ impl RunReader<'_> {
     }
 
     /// Loads the next block and moves to its first record. Returns `false` at the end of the run.
-    async fn refill(&mut self, reader: Option<&impl Reader>) -> Result<bool> {
+    async fn refill(&mut self, reader: Option<&BlockReader<impl Reader>>) -> Result<bool> {
         if let (Some(reader), &[start, end, ..]) = (reader, self.offsets) {
-            let len = (end - start) as u32;
-            let mut block = match reader.read_now(start, len) {
-                Some(read) => read?,
-                None => reader.read_at(start, len).await?,
-            };
-            if block.split_off(block.len() - size_of::<u32>()).get_u32_le() != crc32::hash(&block) {
-                let detail = "checksum mismatch";
-                return Err(Error::corrupt("reading a temporary file", detail));
-            }
-            (self.block, self.offsets) = (block, &self.offsets[1..]);
+            (self.block, self.offsets) = (reader.read(start, end).await?, &self.offsets[1..]);
         }
         Ok(self.advance())
     }
@@ -87,7 +97,7 @@ impl Eq for RunReader<'_> {}
 impl<'a, S: Storage> SortedRecords<'a, S> {
     /// Starts a merge of `runs`, each given as an in-memory block or as the offsets of its blocks in the file.
     pub(super) async fn new(
-        reader: Option<S::Reader>,
+        reader: Option<BlockReader<S::Reader>>,
         runs: Vec<(Bytes, &'a [u64])>,
     ) -> Result<Self> {
         let mut cursors = BinaryHeap::new();

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! scratch file = block*
-//! block        = (key bytes · value bytes)* · crc u32
+//! block        = (key bytes · value bytes)*
 //! ```
 //!
-//! The scratch file is named like an SSTable but is not in the manifest, so recovery removes it after a crash.
+//! Blocks are compressed and checksummed like those of an SSTable. The scratch file is named like one too, but is not in the manifest, so recovery removes it after a crash.
 
 mod merge;
 mod run;
@@ -16,8 +16,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::Context;
+use crate::lsm::sstable::frame::{BlockFramer, Compression};
 use crate::storage::{Durability, Writer};
-use crate::{Object, Result, Runtime, Storage, Work, crc32};
+use crate::{Object, Result, Runtime, Storage, Work};
+use merge::BlockReader;
 pub use merge::SortedRecords;
 use run::Run;
 
@@ -39,13 +41,30 @@ pub struct Sorter<S: Storage, R: Runtime> {
 
 struct ScratchFile<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
-    object: Object,
+    id: u64,
     writer: S::Writer,
+    framer: BlockFramer,
     len: u64,
     /// The run being written. Its buffers are reused afterwards.
     run: Run,
-    /// For each run in the file, the offsets of its blocks, followed by its end offset.
-    runs: Vec<Vec<u64>>,
+    runs: Vec<SpilledRun>,
+}
+
+/// A run in the scratch file.
+struct SpilledRun {
+    /// The offsets of the blocks, followed by the end offset.
+    offsets: Vec<u64>,
+    /// The uncompressed size of the largest block.
+    max_block_bytes: usize,
+}
+
+impl SpilledRun {
+    fn starting_at(offset: u64) -> Self {
+        Self {
+            offsets: vec![offset],
+            max_block_bytes: 0,
+        }
+    }
 }
 
 impl<S: Storage, R: Runtime> Sorter<S, R> {
@@ -129,15 +148,14 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
             file = Box::pin(file.with_longer_runs(merge_bytes, self.block_bytes)).await?;
         }
         let file = self.file.insert(file);
-        merge(&self.context, &file.object, &file.runs).await
+        merge(&self.context, file.id, &file.runs).await
     }
 }
 
 /// Returns how many leading runs can be merged within `bytes` of memory: at least eight, to limit the number of passes.
-fn fan_in(runs: &[Vec<u64>], mut bytes: u64) -> usize {
-    let fitting = runs.iter().map_while(|offsets| {
-        let largest = offsets.windows(2).map(|block| block[1] - block[0]).max();
-        bytes = bytes.checked_sub(largest.unwrap_or(0))?;
+fn fan_in(runs: &[SpilledRun], mut bytes: u64) -> usize {
+    let fitting = runs.iter().map_while(|run| {
+        bytes = bytes.checked_sub(run.max_block_bytes as u64)?;
         Some(())
     });
     fitting.count().max(8).min(runs.len())
@@ -145,22 +163,23 @@ fn fan_in(runs: &[Vec<u64>], mut bytes: u64) -> usize {
 
 async fn merge<'a, S: Storage, R: Runtime>(
     context: &Context<S, R>,
-    file: &Object,
-    runs: &'a [Vec<u64>],
+    id: u64,
+    runs: &'a [SpilledRun],
 ) -> Result<SortedRecords<'a, S>> {
-    let reader = context.storage().open(file.clone()).await?;
-    let runs = runs.iter().map(|offsets| (Bytes::new(), &offsets[..]));
-    SortedRecords::new(Some(reader), runs.collect()).await
+    let reader = context.storage().open(Object::Table(id)).await?;
+    let runs = runs.iter().map(|run| (Bytes::new(), &run.offsets[..]));
+    SortedRecords::new(Some(BlockReader { reader, id }), runs.collect()).await
 }
 
 impl<S: Storage, R: Runtime> ScratchFile<S, R> {
     async fn create(context: Arc<Context<S, R>>) -> Result<Self> {
-        let object = Object::Table(context.new_id());
-        let writer = context.storage().create(object.clone()).await?;
+        let id = context.new_id();
+        let writer = context.storage().create(Object::Table(id)).await?;
         Ok(Self {
             context,
-            object,
+            id,
             writer,
+            framer: BlockFramer::new(Compression::Lz4),
             len: 0,
             run: Run::default(),
             runs: Vec::new(),
@@ -172,37 +191,38 @@ impl<S: Storage, R: Runtime> ScratchFile<S, R> {
         let mut merged = Self::create(Arc::clone(&self.context)).await?;
         let mut remaining = &self.runs[..];
         while let Some(runs @ [_, ..]) = remaining.split_off(..fan_in(remaining, merge_bytes)) {
-            let mut sorted = merge(&self.context, &self.object, runs).await?;
-            let mut offsets = vec![merged.len];
+            let mut sorted = merge(&self.context, self.id, runs).await?;
+            let mut run = SpilledRun::starting_at(merged.len);
             while let Some((key, value)) = sorted.peek().await? {
                 merged.run.push(&[key], &[value]);
                 sorted.consume();
                 if merged.run.bytes() > BLOCKS_PER_WRITE * block_bytes {
                     self.context.check_running()?;
-                    merged.write_blocks(block_bytes, &mut offsets).await?;
+                    merged.write_blocks(block_bytes, &mut run).await?;
                 }
             }
-            merged.write_blocks(block_bytes, &mut offsets).await?;
-            merged.runs.push(offsets);
+            merged.write_blocks(block_bytes, &mut run).await?;
+            merged.runs.push(run);
         }
         Ok(merged)
     }
 
     async fn write_run(&mut self, block_bytes: usize) -> Result<()> {
-        let mut offsets = vec![self.len];
-        self.write_blocks(block_bytes, &mut offsets).await?;
-        self.runs.push(offsets);
+        let mut run = SpilledRun::starting_at(self.len);
+        self.write_blocks(block_bytes, &mut run).await?;
+        self.runs.push(run);
         Ok(())
     }
 
-    /// Moves the records in memory to the file, and appends the ends of their blocks to `offsets`.
-    async fn write_blocks(&mut self, block_bytes: usize, offsets: &mut Vec<u64>) -> Result<()> {
-        for block in self.run.sorted_blocks(block_bytes) {
-            self.writer.append(&block)?;
-            self.len = self.writer.append(&crc32::hash(&block).to_le_bytes())?;
-            offsets.push(self.len);
+    /// Moves the records in memory to the file, and adds their blocks to `run`.
+    async fn write_blocks(&mut self, block_bytes: usize, run: &mut SpilledRun) -> Result<()> {
+        for mut block in self.run.sorted_blocks(block_bytes) {
+            run.max_block_bytes = run.max_block_bytes.max(block.len());
+            let stored = self.framer.frame(&mut block, self.id, self.len);
+            self.len = self.writer.append(stored)?;
+            run.offsets.push(self.len);
             // Write out periodically, because the storage buffers appends in memory.
-            if offsets.len().is_multiple_of(BLOCKS_PER_WRITE) {
+            if run.offsets.len().is_multiple_of(BLOCKS_PER_WRITE) {
                 self.writer.settle(self.len, Durability::Written).await?;
             }
         }
@@ -214,7 +234,7 @@ impl<S: Storage, R: Runtime> ScratchFile<S, R> {
 impl<S: Storage, R: Runtime> Drop for ScratchFile<S, R> {
     fn drop(&mut self) {
         if !self.context.is_stopping() {
-            let (context, object) = (Arc::clone(&self.context), self.object.clone());
+            let (context, object) = (Arc::clone(&self.context), Object::Table(self.id));
             let discard = async move { context.discard(vec![object]).await };
             self.context.spawn(Work::Upkeep, discard);
         }
