@@ -18,7 +18,7 @@ use super::{
     Caller, Cluster, Consistency, Env, Failure, Handles, Logs, Op, Proposer, ResponseBuffer, Shards,
 };
 use crate::ring::effect::{Outcome, ReadLevel};
-use crate::ring::ids::{META, NodeId, RangeId};
+use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::{ForwardedRead, PeerMessage};
 use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
@@ -144,36 +144,57 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
     /// Counts or scans the keys that this node serves. Returns `None` if its replicas may be staler than `level` allows. In
     /// cluster mode, leadership is not confirmed, because that would take a round of messages for every range.
     pub async fn read_keys_locally(&self, command: &Command, level: ReadLevel) -> Option<Reply> {
-        // List the ranges first: the check below would not cover a range that this node starts to lead after the check.
-        let ranges = &self.shards.served_ranges();
-        // A new leader may not yet have applied writes that its predecessor acknowledged.
-        let is_applying_previous_terms =
-            |replica: &Replica| replica.id() != META && replica.is_applying_previous_terms();
-        let is_current = match self.env.mode {
-            Mode::Cluster => {
-                level == ReadLevel::Weak || !self.shards.any(is_applying_previous_terms)
-            }
-            Mode::Standalone => self.logs.read_barrier(0, level).await.is_ok(),
-        };
-        if !is_current {
-            return None;
+        if self.env.mode == Mode::Standalone {
+            self.logs.read_barrier(0, level).await.ok()?;
         }
         let generation = self.shards.generation_of(0);
         let result = match command.split_database() {
-            (database, Command::DbSize) => self.count_keys(ranges, database).await.map(Reply::Int),
-            (database, Command::Scan(scan)) => self.scan(ranges, scan, database).await,
-            (database, Command::Keys(glob)) => self.keys_matching(ranges, glob, database).await,
-            (database, Command::RandomKey) => self.random_key(ranges, database).await,
-            (database, Command::ScanRange(range)) => {
-                let ranges = self.logs.clocks.times_of(ranges);
-                self.env.store.scan_range(range, &ranges, database).await
+            (database, Command::Scan(scan)) => {
+                self.scan(scan, database, level).await.transpose()?
             }
-            _ => Ok(UNROUTABLE),
+            (database, command) => {
+                let mut ranges = Vec::new();
+                for range in self.env.mode.ranges() {
+                    ranges.extend(self.serves(range, level)?.then_some(range));
+                }
+                self.read_ranges(&ranges, command, database).await
+            }
         };
         // A replica that was removed or replaced meanwhile may have lost its keys during the scan.
         let is_intact = self.env.mode == Mode::Cluster
             || (generation.is_some() && generation == self.shards.generation_of(0));
         is_intact.then(|| result.unwrap_or_else(Reply::from))
+    }
+
+    /// Whether keyspace-wide commands read a range on this node. `None` if they must wait, because the node has just become
+    /// the leader, and may not have applied writes that its predecessor acknowledged.
+    fn serves(&self, range: RangeId, level: ReadLevel) -> Option<bool> {
+        let check = |replica: &Replica| {
+            let is_current = level == ReadLevel::Weak || !replica.is_applying_previous_terms();
+            is_current.then(|| replica.is_leader())
+        };
+        match self.env.mode {
+            Mode::Cluster => self.shards.inspect(range, check).unwrap_or(Some(false)),
+            Mode::Standalone => Some(true),
+        }
+    }
+
+    async fn read_ranges(
+        &self,
+        ranges: &[RangeId],
+        command: &Command,
+        database: u8,
+    ) -> Result<Reply> {
+        match command {
+            Command::DbSize => self.count_keys(ranges, database).await.map(Reply::Int),
+            Command::Keys(glob) => self.keys_matching(ranges, glob, database).await,
+            Command::RandomKey => self.random_key(ranges, database).await,
+            Command::ScanRange(range) => {
+                let ranges = self.logs.clocks.times_of(ranges);
+                self.env.store.scan_range(range, &ranges, database).await
+            }
+            _ => Ok(UNROUTABLE),
+        }
     }
 
     /// Whether any range with a local replica has no known leader.

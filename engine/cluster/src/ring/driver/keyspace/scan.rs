@@ -6,7 +6,8 @@ use bytes::Bytes;
 use trilith_redis::collection::Namespace;
 
 use super::Keyspace;
-use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::effect::ReadLevel;
+use crate::ring::ids::NodeId;
 use crate::ring::store::KeyBudget;
 use trilith_redis::command::{
     Position, Reply, SCAN_HASHES, SCAN_ISSUERS, ScanArgs, Type, issuer_of, pattern, scan_hash,
@@ -93,13 +94,13 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
         own.map_or(self.env.id.0 % SCAN_ISSUERS, |(&number, _)| number)
     }
 
-    /// Returns a page of keys, and the cursor for the next page.
+    /// Returns a page of keys, and the cursor for the next page. `None` if a range is staler than `level` allows.
     pub(super) async fn scan(
         &self,
-        ranges: &[RangeId],
         scan: &ScanArgs,
         database: u8,
-    ) -> Result<Reply> {
+        level: ReadLevel,
+    ) -> Result<Option<Reply>> {
         let (first, position) = self.cursors.lock().resolve(scan.cursor);
         let budget = KeyBudget::new(scan.count.clamp(1, MAX_SCAN_COUNT as u64) as usize);
         let mut page = ScanPage {
@@ -108,9 +109,14 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             keys: Vec::new(),
             budget,
         };
-        let (served, mut cursor) = (ranges.iter().copied().flat_map(u8::try_from), 0);
-        // If this node no longer leads the range where the scan stopped, the scan continues with the next range.
-        for range in served.filter(|&range| range >= first) {
+        let (ranges, mut cursor) = (self.env.mode.ranges().flat_map(u8::try_from), 0);
+        for range in ranges.filter(|&range| range >= first) {
+            match self.serves(range.into(), level) {
+                Some(true) => {}
+                // Even if the last page ended in this range, which another node now leads.
+                Some(false) => continue,
+                None => return Ok(None),
+            }
             let start = Position::START;
             let from = if range == first { &position } else { &start };
             if let Some(next) = self.fill_page(&mut page, range.into(), from).await? {
@@ -120,7 +126,10 @@ impl<S: Storage, R: Runtime> Keyspace<S, R> {
             }
         }
         let found = Reply::Array(page.keys.into_iter().map(Reply::Bulk).collect());
-        Ok(Reply::Array(vec![Reply::text(cursor.to_string()), found]))
+        Ok(Some(Reply::Array(vec![
+            Reply::text(cursor.to_string()),
+            found,
+        ])))
     }
 
     /// Adds keys of a range to a page. Returns the start of the next page if this page is full.
