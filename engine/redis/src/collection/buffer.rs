@@ -250,7 +250,7 @@ impl Buffer {
     /// Hints that two chunks are about to be read, so that their CPU cache misses overlap. Loads nothing from disk.
     pub(super) fn hint(&self, chunks: &dyn Chunks, numbers: [u64; 2]) {
         if let [Some(one), Some(other)] = numbers.map(|number| self.chunk_key(number)) {
-            chunks.hint([one, other]);
+            chunks.hint(&[one, other]);
         }
     }
 

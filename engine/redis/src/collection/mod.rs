@@ -185,8 +185,8 @@ pub trait Chunks {
         self.prefetch(keys)
     }
 
-    /// Hints that two chunks are about to be read, so that their CPU cache misses overlap. Nothing is loaded from disk.
-    fn hint(&self, _keys: [ChunkKey; 2]) {}
+    /// Hints that these chunks are about to be read, so that their CPU cache misses overlap. Nothing is loaded from disk.
+    fn hint(&self, _keys: &[ChunkKey]) {}
 
     /// Charges a handle's memory (decoded elements, modified chunks or journal) to the quota. Paged readers have no quota.
     ///

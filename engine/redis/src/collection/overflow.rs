@@ -18,6 +18,9 @@ use trilith_store::codec::{Decoder, put_varint};
 /// The memory overhead of each decoded element.
 pub(super) const ELEMENT_OVERHEAD_BYTES: u64 = 96;
 
+/// Limits the memory that is reserved before the entries are read, because their number may be corrupt.
+const MAX_RESERVED_PAIRS: u64 = 1024;
+
 /// A reference to an overflow chunk.
 pub(super) struct Overflow<'a> {
     pub(super) chunk: u64,
@@ -171,7 +174,9 @@ impl EntryCollector {
         len: u64,
     ) -> Result<Self, Abort> {
         let ranks = relative_range(ranks, 0, len);
-        Self::for_len(chunks, ranks.end - ranks.start)
+        let mut collector = Self::for_len(chunks, ranks.end - ranks.start)?;
+        (collector.pairs).reserve((ranks.end - ranks.start).min(MAX_RESERVED_PAIRS) as usize);
+        Ok(collector)
     }
 
     pub(super) fn len(&self) -> usize {

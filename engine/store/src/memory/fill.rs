@@ -32,6 +32,11 @@ impl Memory {
         self.doorkeeper.prefetch(hash);
     }
 
+    /// Lets the next fill of a key evict another, as if the key had been read recently.
+    pub(crate) fn expect_reuse(&self, hash: u64) {
+        self.doorkeeper.admits(hash);
+    }
+
     fn try_fill(&self, hash: u64, record: &Record<'_>, read_seq: u64) -> Option<()> {
         let words = self.arena.words_of(record)?;
         if record.kind == Kind::Delete || record.seq > read_seq || self.is_stale(read_seq) {

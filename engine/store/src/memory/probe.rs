@@ -80,6 +80,10 @@ impl ValueSink for () {
 
 /// The number of probes in a batch that are prefetched together.
 const PROBE_WINDOW_LEN: usize = 16;
+/// The number of keys whose buckets are prefetched before any of their records.
+const PREFETCH_GROUP_LEN: usize = 32;
+/// Prefetching more keys would evict the first ones from the CPU cache.
+const MAX_PREFETCHED_KEYS: usize = 1024;
 
 impl Memory {
     /// Looks up a key for a reader whose snapshot is `max_seq`, and appends the value to `value`.
@@ -246,8 +250,20 @@ impl Memory {
     }
 
     /// Prefetches the buckets of keys that will be read or written soon, and then their records, so that the cache misses
-    /// overlap. Effective for up to a few hundred keys: more would evict the first ones from the CPU cache.
-    pub fn prefetch(&self, hashes: &[u64]) {
+    /// overlap.
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        let (mut group, mut len) = ([0; PREFETCH_GROUP_LEN], 0);
+        for hash in hashes.take(MAX_PREFETCHED_KEYS) {
+            group[len] = hash;
+            len = (len + 1) % PREFETCH_GROUP_LEN;
+            if len == 0 {
+                self.prefetch_together(&group);
+            }
+        }
+        self.prefetch_together(&group[..len]);
+    }
+
+    fn prefetch_together(&self, hashes: &[u64]) {
         hashes.iter().for_each(|&hash| self.prefetch_bucket(hash));
         hashes.iter().for_each(|&hash| self.prefetch_match(hash));
     }

@@ -109,10 +109,15 @@ async fn apply_next_batch<'a, S: Storage, R: Runtime, M: Machine>(
     entry: impl Fn(usize) -> Option<NextEntry<'a, S, R, M>> + MaybeSend,
     mut reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
 ) -> Result<usize> {
-    let mut lookups = RecordReader::new(core, applier.writer.seq());
+    let (mut lookups, context) = (RecordReader::new(core, applier.writer.seq()), &core.context);
+    let start = context.runtime.monotonic();
     loop {
         match run_apply_batch(core, applier, &entry, &mut reply, &lookups) {
-            Ok(count) => return Ok(count),
+            Ok(count) => {
+                let elapsed = context.runtime.monotonic().saturating_sub(start);
+                (context.counters.apply_ns).fetch_add(elapsed.as_nanos() as u64, Relaxed);
+                return Ok(count);
+            }
             Err(BlockReason::Hook) => {
                 let first = entry(0).expect("an entry was blocked");
                 Box::pin(await_hook(core, first)).await?;

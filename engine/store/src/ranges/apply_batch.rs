@@ -392,7 +392,7 @@ impl<S: Storage, R: Runtime, M: Machine> Records for BufferedState<'_, S, R, M> 
         self.writes.get(hash_key(key), key).is_none() && self.reader.is_uncached(key)
     }
 
-    fn prefetch_hashes(&self, hashes: &[u64]) {
+    fn prefetch_hashes(&self, hashes: &mut dyn Iterator<Item = u64>) {
         self.reader.prefetch_hashes(hashes);
     }
 

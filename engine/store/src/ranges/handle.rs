@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -300,6 +301,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.context.counters.apply_reads.load(Relaxed)
     }
 
+    /// The time spent applying entries, which only one task can do at a time.
+    pub fn apply_time(&self) -> Duration {
+        Duration::from_nanos(self.core.context.counters.apply_ns.load(Relaxed))
+    }
+
     /// Pins the currently visible state, including expired records.
     pub fn pin(&self) -> Pin<S, R> {
         Pin::including_expired(&self.core.tree)
@@ -341,8 +347,19 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         found
     }
 
+    /// Loads the newest version of a record that has just caused a cache miss, so that later reads find it in memory.
+    ///
+    /// # Errors
+    /// Storage errors.
+    pub async fn preload(&self, key: &[u8]) -> Result<()> {
+        // As in `RecordReader::load`.
+        self.core.context.runtime.let_others_go().await;
+        self.core.tree.memory().expect_reuse(hash_key(key));
+        self.core.tree.preload(key, &mut Vec::new()).await.map(drop)
+    }
+
     /// Prefetches the records with these key hashes into the CPU cache.
-    pub fn prefetch(&self, hashes: &[u64]) {
+    pub fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
         self.core.tree.memory().prefetch(hashes);
     }
 

@@ -51,7 +51,7 @@ pub trait Records {
     }
 
     /// Hints that the keys with these [hashes](hash_key) are about to be read. Affects only the CPU cache.
-    fn prefetch_hashes(&self, _hashes: &[u64]) {}
+    fn prefetch_hashes(&self, _hashes: &mut dyn Iterator<Item = u64>) {}
 
     /// Aborts with a single cache miss for all of `keys` for which [`meta`](Self::meta) would miss.
     fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Abort> {
@@ -67,6 +67,8 @@ pub struct RecordReader<'a, S: Storage, R: Runtime, M: Machine> {
     loaded: HashMap<Bytes, Option<KeyVersion>, foldhash::fast::FixedState>,
     /// The total size of the loaded values.
     loaded_bytes: usize,
+    /// Whether the records will soon be read again, and so are cached at their first read.
+    is_reading_ahead: bool,
 }
 
 impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
@@ -77,12 +79,27 @@ impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
             seq,
             loaded: HashMap::default(),
             loaded_bytes: 0,
+            is_reading_ahead: false,
+        }
+    }
+
+    /// Declares that the applier will soon read the same records. It would have to fetch them from disk again, one at a
+    /// time, if the cache did not admit them.
+    pub fn read_ahead(&mut self) {
+        self.is_reading_ahead = true;
+    }
+
+    #[inline]
+    fn before_search(&self, hash: u64) {
+        if self.is_reading_ahead {
+            self.core.tree.memory().expect_reuse(hash);
         }
     }
 
     /// Finds the visible version of `key`. On a cache miss, `with_value` selects whether a separated value is loaded too.
     #[inline]
     fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<KeyVersion>, Abort> {
+        self.before_search(hash);
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),
             None => self.core.tree.try_find(hash, key, self.seq)?,
@@ -123,6 +140,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
     /// [`Records::meta`] for a key with this hash.
     #[inline]
     pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Abort> {
+        self.before_search(hash);
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.as_ref().map(|version| version.meta)),
             None => self.core.tree.try_meta(hash, key, self.seq)?,
@@ -165,6 +183,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
     /// # Errors
     /// Storage errors.
     pub(super) async fn load(&mut self, miss: CacheMiss) -> Result<()> {
+        // The lookup that missed has started the read, which may complete while other tasks run. That saves a hand-off to
+        // an I/O thread.
+        self.core.context.runtime.let_others_go().await;
         // Above the limit, each cache miss still loads an eighth more, so that the number of retries stays logarithmic.
         let max_bytes = (self.core.tree.max_command_bytes()).max(self.loaded_bytes / 8 * 9);
         let value_len = |found: &Option<KeyVersion>| {
@@ -177,6 +198,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> RecordReader<'a, S, R, M> {
                 break;
             }
             self.loaded_bytes -= self.loaded.get(&key).map_or(0, value_len);
+            self.before_search(hash_key(&key));
             let found = loop {
                 let found = match self.loaded.remove(&key) {
                     Some(found) => found,
@@ -231,7 +253,7 @@ impl<S: Storage, R: Runtime, M: Machine> Records for RecordReader<'_, S, R, M> {
         self.core.tree.is_cold(hash_key(key), key, self.seq)
     }
 
-    fn prefetch_hashes(&self, hashes: &[u64]) {
+    fn prefetch_hashes(&self, hashes: &mut dyn Iterator<Item = u64>) {
         self.core.tree.memory().prefetch(hashes);
     }
 

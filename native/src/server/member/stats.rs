@@ -72,6 +72,8 @@ impl Member {
             counter elections = stats.elections,
             /// Appends to range logs. One append can contain many records.
             counter range_appends = stats.appends,
+            /// Time spent applying writes, one batch at a time. Near a second per second, more cores cannot help.
+            counter apply_microseconds = self.driver.store().ranges().apply_time().as_micros() as u64,
             /// Retries because a range had no leader or too few reachable replicas.
             counter quorum_waits = stats.quorum_waits,
             /// Requests forwarded to other nodes.

@@ -26,6 +26,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.overlay_on(self.ranges().scoped_pin())
     }
 
+    /// Returns an overlay for a dry run, whose reads stay cached for the applier.
+    pub(super) fn read_ahead_overlay(&self) -> Overlay<'_, S, R> {
+        let mut overlay = self.overlay();
+        overlay.lookups.read_ahead();
+        overlay
+    }
+
     pub(super) fn overlay_on<'a>(&'a self, scoped_pin: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
         Overlay {
             store: self,
@@ -45,11 +52,17 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         scope: &Scope,
         mut work: impl FnMut(&mut State<'_>) -> Result<T, Abort>,
     ) -> Result<T> {
-        self.run_on_records(|records| {
-            let mut changes = Changes::default();
-            work(&mut State::new(records, &mut changes, scope.clone()))
-        })
-        .await
+        self.run_on_records(|records| run_once(records, scope, &mut work))
+            .await
+    }
+
+    /// Runs `work` once, on the records that are in memory.
+    pub(super) fn try_run<T>(
+        &self,
+        scope: &Scope,
+        work: impl FnOnce(&mut State<'_>) -> Result<T, Abort>,
+    ) -> Result<T, Abort> {
+        run_once(&self.lookups, scope, work)
     }
 
     /// As [`Self::run`], for reads that do not block writes. Also runs the incremental scans that those reads request to
@@ -114,6 +127,15 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
             }
         }
     }
+}
+
+fn run_once<T>(
+    records: &dyn Records,
+    scope: &Scope,
+    work: impl FnOnce(&mut State<'_>) -> Result<T, Abort>,
+) -> Result<T, Abort> {
+    let mut changes = Changes::default();
+    work(&mut State::new(records, &mut changes, scope.clone()))
 }
 
 struct PinnedPages<S: Storage, R: Runtime> {

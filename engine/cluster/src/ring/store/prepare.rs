@@ -24,8 +24,8 @@ const READ_AHEAD_COMMANDS: usize = 1_000;
 /// The maximum number of a batch's commands that read from disk concurrently.
 const MAX_CONCURRENT_LOADS: usize = 8;
 
-/// The maximum number of keys to prefetch. Prefetching more would evict the first records from the CPU cache.
-const MAX_PREFETCHED_KEYS: usize = 1024;
+/// Enough loads for a change to a large sorted set. A dry run that needs more retains what it has loaded.
+const MAX_UNPINNED_LOADS: usize = 8;
 
 /// Decides when to read ahead. Read-ahead runs a command twice, so it is enabled only while commands need disk reads.
 #[derive(Default)]
@@ -106,18 +106,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Prefetches the records of these keys into the CPU cache, so that their cache misses overlap.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
+        let mode = self.mode();
         let hash_of = |(database, key)| prefetch_hash(mode.namespace_of(database, key), key);
         // Skip long keys before computing their slots: a supposed key may be any argument, such as a script.
         let keys = keys.filter(|(_, key)| key.len() <= MAX_PREFETCHED_KEY_BYTES);
-        for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
-            hashes[len] = hash;
-            len = (len + 1) % hashes.len();
-            if len == 0 {
-                self.ranges().prefetch(&hashes);
-            }
-        }
-        self.ranges().prefetch(&hashes[..len]);
+        self.ranges().prefetch(keys.filter_map(hash_of));
     }
 
     /// Prefetches the record of each command's first key.
@@ -218,15 +211,30 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         scope: &Scope,
         work: impl Fn(&mut State<'_>) -> Result<(), Abort>,
     ) -> Result<()> {
-        let (mut overlay, mut runs) = (self.overlay(), 0);
+        let keep_enabled = || (self.inner.read_ahead.remaining).store(READ_AHEAD_COMMANDS, Relaxed);
+        // The first loads pin no state. A pin would keep the applier from overwriting records in place, and would send
+        // the next run to the memtables for every record that has changed meanwhile.
+        let mut previous = Vec::new();
+        for _ in 0..MAX_UNPINNED_LOADS {
+            let result = self.read_ahead_overlay().try_run(scope, &work);
+            match result {
+                Ok(()) => return Ok(()),
+                Err(Abort::CacheMiss(miss)) if miss.keys.len() == 1 && miss.keys != previous => {
+                    previous = miss.keys;
+                }
+                Err(_) => break,
+            }
+            keep_enabled();
+            self.ranges().preload(&previous[0]).await?;
+        }
+        let (mut overlay, mut runs) = (self.read_ahead_overlay(), 0);
         let dry_run = overlay.run(scope, |state| {
             runs += 1;
             work(state)
         });
         dry_run.await?;
         if runs > 1 {
-            let remaining = &self.inner.read_ahead.remaining;
-            remaining.store(READ_AHEAD_COMMANDS, Relaxed);
+            keep_enabled();
         }
         Ok(())
     }

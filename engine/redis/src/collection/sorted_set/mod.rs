@@ -13,7 +13,7 @@ use super::buffer::at_most_one;
 use super::map::{Layout, Map, find};
 use super::overflow::EntryCollector;
 use super::paging::relative_range;
-use super::run::{Part, Run, Span, compare_keys};
+use super::run::{Part, Run, Span, Visitor, compare_keys};
 use super::score::Score;
 use super::tree::Tree;
 use super::{
@@ -147,6 +147,29 @@ impl SortedSet {
     /// Returns the members and scores at `ranks`, clamped to the set's length.
     pub fn range(&self, chunks: &dyn Chunks, ranks: Range<u64>) -> Result<Elements, Abort> {
         self.elements(chunks, self.contents(chunks, ranks)?)
+    }
+
+    /// Visits the members at `ranks`, up to the first that is in an overflow chunk. Returns whether all were visited.
+    pub fn visit_inline(
+        &self,
+        chunks: &dyn Chunks,
+        ranks: Range<u64>,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<bool, Abort> {
+        let score_len = usize::from(self.map.is_large()) * size_of::<Score>();
+        let mut all_inline = true;
+        let visitor: &mut Visitor<'_> = &mut |_, entry| {
+            all_inline &= !entry.key.overflows;
+            if all_inline {
+                visit(entry.key.bytes.get(score_len..).ok_or(Corrupt)?);
+            }
+            Ok(())
+        };
+        match &self.map.layout {
+            Layout::Packed(run) => run.visit(ranks, visitor)?,
+            Layout::Large(_) => self.tree.visit(chunks, &self.map.buffer, ranks, visitor)?,
+        }
+        Ok(all_inline)
     }
 
     /// Estimates the size of the elements at `ranks`.

@@ -131,13 +131,8 @@ impl Pipeline {
             };
             prefetch_hash(self.options.mode.namespace_of(database, key), key)
         };
-        let (mut hashes, mut len) = ([0; PREFETCH_WINDOW], 0);
         let window = &self.commands[start..self.prefetch_end];
-        for hash in window.iter().filter_map(hash_of) {
-            hashes[len] = hash;
-            len += 1;
-        }
-        records.prefetch_hashes(&hashes[..len]);
+        records.prefetch_hashes(&mut window.iter().filter_map(hash_of));
     }
 
     /// Fast path for a GET of a plain string or a missing key. Setting up a [`State`] would take longer than the read, and

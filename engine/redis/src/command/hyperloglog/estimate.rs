@@ -3,7 +3,7 @@
 
 use std::f64::consts::LOG2_E;
 
-use super::{INDEX_BITS, REGISTER_BITS, REGISTERS, Registers};
+use super::{INDEX_BITS, REGISTER_BITS, REGISTERS};
 
 /// The number of hash bits from which the rank is computed.
 const RANK_BITS: usize = (u64::BITS - INDEX_BITS) as usize;
@@ -33,20 +33,23 @@ fn murmur_hash_64a(bytes: &[u8]) -> u64 {
     fold(multiply(fold(hash)))
 }
 
-/// The estimated number of distinct elements.
-pub(super) fn count(registers: &Registers) -> i64 {
-    const GROUP_LEN: usize = 16;
-    let mut histogram = [0u32; 1 << REGISTER_BITS];
-    for group in registers.as_chunks().0 {
-        // Most registers of a small sketch are zero.
-        if *group == [0; GROUP_LEN] {
-            histogram[0] += GROUP_LEN as u32;
-            continue;
-        }
-        for &rank in group {
-            histogram[usize::from(rank)] += 1;
+/// The number of registers that have each rank.
+pub(super) type Histogram = [u32; 1 << REGISTER_BITS];
+
+/// Counts the ranks of registers that come in groups of four.
+pub(super) fn histogram(groups: impl Iterator<Item = [u8; 4]>) -> Histogram {
+    // Neighbours often have the same rank, and increments of one counter would wait for each other.
+    let mut lanes = [[0; 1 << REGISTER_BITS]; 4];
+    for group in groups {
+        for (lane, rank) in lanes.iter_mut().zip(group) {
+            lane[usize::from(rank)] += 1;
         }
     }
+    std::array::from_fn(|rank| lanes.iter().map(|lane| lane[rank]).sum())
+}
+
+/// The estimated number of distinct elements.
+pub(super) fn count(histogram: &Histogram) -> i64 {
     let (histogram, total) = (histogram.map(f64::from), REGISTERS as f64);
     let saturated = total * tau((total - histogram[RANK_BITS + 1]) / total);
     let ranked = histogram[1..=RANK_BITS]

@@ -62,11 +62,15 @@ pub(super) fn pfcount(
 ) -> Result<Reply, Stop> {
     let value = string(key, state)?;
     let sketch = open(value.as_ref())?;
-    if let ([], Some(count)) = (others, sketch.cached_count()) {
-        return Ok(Reply::Int(count));
-    }
-    let (registers, _) = union(&sketch, others, state)?;
-    Ok(Reply::Int(estimate::count(&registers)))
+    let histogram = match (others, sketch.cached_count()) {
+        ([], Some(count)) => return Ok(Reply::Int(count)),
+        ([], None) => sketch.histogram()?,
+        _ => {
+            let (registers, _) = union(&sketch, others, state)?;
+            estimate::histogram(registers.as_chunks().0.iter().copied())
+        }
+    };
+    Ok(Reply::Int(estimate::count(&histogram)))
 }
 
 pub(super) fn pfmerge(

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use trilith_store::abort::Abort;
 
+use super::estimate::{self, Histogram};
 use super::sparse::{self, RaiseOutcome};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
 use crate::collection::{ByteString, Chunks};
@@ -84,6 +85,15 @@ impl<'a> Sketch<'a> {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn histogram(&self) -> Result<Histogram, Reply> {
+        match self.is_dense() {
+            true => Ok(estimate::histogram(
+                self.groups().iter().copied().map(unpack),
+            )),
+            false => sparse::histogram(&self.0).ok_or(CORRUPT),
+        }
     }
 
     /// Replaces the registers, and switches to the dense encoding.

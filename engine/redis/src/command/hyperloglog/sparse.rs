@@ -10,8 +10,9 @@
 
 use std::borrow::Cow;
 
-use super::Registers;
+use super::estimate::Histogram;
 use super::sketch::HEADER_BYTES;
+use super::{REGISTERS, Registers};
 
 /// The length beyond which a sketch becomes dense: Redis's default of `hll-sparse-max-bytes`.
 const MAX_SPARSE_BYTES: usize = 3000;
@@ -122,4 +123,15 @@ pub(super) fn merge_into(bytes: &[u8], registers: &mut Registers) -> Option<()> 
         at = end;
     }
     remaining.is_empty().then_some(())
+}
+
+pub(super) fn histogram(bytes: &[u8]) -> Option<Histogram> {
+    let (mut at, mut remaining, mut histogram) = (HEADER_BYTES, REGISTERS, [0; _]);
+    while at < bytes.len() {
+        let (run, end) = Run::read(bytes, at)?;
+        remaining = remaining.checked_sub(run.len)?;
+        histogram[usize::from(run.rank)] += run.len as u32;
+        at = end;
+    }
+    (remaining == 0).then_some(histogram)
 }

@@ -54,11 +54,13 @@ fn a_corrupt_sketch_does_not_panic() {
         bytes.extend((0..rng.index(20)).map(|_| rng.next() as u8));
         let mut sketch = Sketch::open(&bytes).unwrap();
         let was_valid = sketch.merge_into(&mut [0; REGISTERS]).is_ok();
+        assert_eq!(sketch.histogram().is_ok(), was_valid);
         let raised = sketch.raise(rng.index(REGISTERS), 1 + rng.below(51) as u8);
         assert!(raised.is_ok() || !was_valid);
         assert_eq!(sketch.merge_into(&mut [0; REGISTERS]).is_ok(), was_valid);
     }
     for rank in [51, 63] {
-        assert_eq!(estimate::count(&[rank; REGISTERS]), i64::MAX);
+        let histogram = estimate::histogram([[rank; 4]; REGISTERS / 4].into_iter());
+        assert_eq!(estimate::count(&histogram), i64::MAX);
     }
 }

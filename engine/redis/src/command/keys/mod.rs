@@ -113,6 +113,7 @@ pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
 }
 
 pub(super) fn del(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    state.hint_keys(keys.iter());
     let mut count = 0;
     for key in keys {
         if state.meta(key)?.is_some() {
@@ -124,6 +125,7 @@ pub(super) fn del(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> 
 }
 
 pub(super) fn exists(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    state.hint_keys(keys.iter());
     let mut count = 0;
     for key in keys {
         count += i64::from(state.meta(key)?.is_some());

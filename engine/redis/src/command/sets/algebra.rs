@@ -128,6 +128,7 @@ fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Abort> {
 /// Opens the set of the first key, and the sets of the other keys without duplicates. The arity guarantees at least one
 /// key.
 fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
+    state.hint_keys(keys.iter());
     state.reserve(keys.len() * HANDLE_BYTES)?;
     let (mut sets, mut others) = (Vec::new(), BTreeSet::new());
     for key in keys {

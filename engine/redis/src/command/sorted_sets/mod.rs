@@ -37,7 +37,11 @@ fn pair((member, score): Element) -> [Reply; 2] {
 fn flatten(elements: Vec<Element>, with_scores: bool) -> Vec<Reply> {
     let elements = elements.into_iter();
     match with_scores {
-        true => elements.flat_map(pair).collect(),
+        true => {
+            let mut items = Vec::with_capacity(2 * elements.len());
+            elements.for_each(|element| items.extend(pair(element)));
+            items
+        }
         false => elements.map(|(member, _)| Reply::Bulk(member)).collect(),
     }
 }

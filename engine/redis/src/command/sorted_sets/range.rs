@@ -111,6 +111,12 @@ pub fn zrange(selection: RangeArgs<'_>, state: &mut State<'_>) -> Result<Reply, 
         false => Shape::Array,
     };
     let len = remaining.end - remaining.start;
+    let visit = |put: &mut dyn FnMut(&[u8])| set.visit_inline(state, remaining.clone(), put);
+    if (from, shape) == (End::Front, Shape::Array)
+        && let Some(reply) = long::encoded(state, shape, len, visit)?
+    {
+        return Ok(reply);
+    }
     long::reply(state, shape, len, move |chunks| {
         let page = set.page(chunks, &mut remaining, from)?;
         Ok(flatten(page, with_scores))

@@ -5,6 +5,7 @@
 //! overlay over several ranges.
 
 mod builds;
+mod chunks;
 mod collections;
 mod databases;
 mod deadlines;
@@ -38,16 +39,15 @@ pub use written::WrittenChunks;
 use self::meter::Meter;
 use super::entry::payload::{ApplyParams, Quota};
 use super::keyspace::events::{self, EventKind};
-use super::keyspace::{InternalKey, internal_key};
+use super::keyspace::{InternalKey, internal_key, prefetch_hash};
 use super::reply::long::{Pager, Paging};
 use super::{BuildState, EntrySummary, PubSubMessage, Search, Searches, Spec};
 use crate::Mode;
-use crate::collection::{ChunkKey, Chunks, Collection, Namespace, Type};
+use crate::collection::{Collection, Namespace, Type};
 use trilith_store::abort::Abort;
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::random::Random;
 use trilith_store::ranges::{Changes, Records};
-use trilith_store::record::hash_key;
 use trilith_store::sorted::SortedSet;
 
 /// Everything that a command depends on besides the records.
@@ -329,6 +329,14 @@ impl<'a> State<'a> {
         }
     }
 
+    /// Hints that the records of `keys` are about to be read, so that their CPU cache misses overlap.
+    pub(super) fn hint_keys<'k>(&self, keys: impl ExactSizeIterator<Item = &'k Bytes>) {
+        if keys.len() > 1 {
+            let hash_of = |key: &Bytes| prefetch_hash(self.namespace(key), key);
+            self.records.prefetch_hashes(&mut keys.filter_map(hash_of));
+        }
+    }
+
     /// Loads the records of all `keys` with at most one abort.
     fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Abort> {
         let mut keys = keys.map(|key| internal_key(self.namespace(key), key).to_vec().into());
@@ -382,33 +390,5 @@ impl<'a> State<'a> {
         kind: Option<Type>,
     ) {
         events::put_change(&mut self.changes.events, namespace, key, event, kind);
-    }
-}
-
-impl Chunks for State<'_> {
-    fn find(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
-        Ok(self.record(&key.internal_key())?.map(|(bytes, _)| bytes))
-    }
-
-    fn prefetch(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
-        crate::collection::prefetch_chunks(self.records, keys, self.meter.limit())
-    }
-
-    fn find_transient(&self, key: ChunkKey) -> Result<Option<Bytes>, Abort> {
-        let record = self.transient_record(&key.internal_key())?;
-        Ok(record.map(|(bytes, _)| bytes))
-    }
-
-    fn prefetch_transient(&self, keys: &[ChunkKey]) -> Result<(), Abort> {
-        crate::collection::prefetch_chunks(self.records, keys, u64::MAX)
-    }
-
-    fn hint(&self, keys: [ChunkKey; 2]) {
-        let hashes = keys.map(|key| hash_key(&key.internal_key()));
-        self.records.prefetch_hashes(&hashes);
-    }
-
-    fn charge(&self, bytes: u64) -> Result<(), Abort> {
-        self.meter.charge(bytes)
     }
 }

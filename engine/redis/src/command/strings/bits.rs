@@ -178,9 +178,14 @@ pub(crate) fn setbit(
     Ok(Reply::Int(was_set.into()))
 }
 
+fn ones(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let words = words.iter().map(|&word| u64::from_ne_bytes(word));
+    let all = words.chain(rest.iter().map(|&byte| byte.into()));
+    all.map(|word| u64::from(word.count_ones())).sum()
+}
+
 fn count(string: &ByteString, chunks: &dyn Chunks, range: BitRange) -> Result<u64, Abort> {
-    let ones =
-        |bytes: &[u8]| -> u64 { bytes.iter().map(|byte| u64::from(byte.count_ones())).sum() };
     let is_empty = is_reversed(range.start, range.end.unwrap_or(-1));
     let Some((first, last)) = range.resolve(string.size()).filter(|_| !is_empty) else {
         return Ok(0);

@@ -170,6 +170,7 @@ fn string_reply(key: &[u8], value: Option<Value>, state: &mut State<'_>) -> Resu
 }
 
 pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    state.hint_keys(keys.iter());
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A value of another type counts as absent.
@@ -254,6 +255,7 @@ pub(super) fn getex(key: &Bytes, expiry: Expiry, state: &mut State<'_>) -> Resul
 }
 
 pub(super) fn mset(pairs: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    state.hint_keys(pairs.iter().step_by(2));
     for pair in pairs.chunks_exact(2) {
         state.put(&pair[0], Value::string(pair[1].clone(), 0))?;
     }

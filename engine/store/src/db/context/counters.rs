@@ -28,6 +28,8 @@ pub(crate) struct Counters {
     pub cold_reads: Striped,
     /// The number of times that applying an entry had to wait for the disk.
     pub apply_reads: AtomicU64,
+    /// The time for which the applier has been busy with the entries of ranges, including those waits.
+    pub apply_ns: AtomicU64,
     pub delayed_writes: AtomicU64,
     pub stopped_writes: AtomicU64,
     /// The last error of each kind of background work; cleared when that work succeeds.

@@ -217,7 +217,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         seq_max: u64,
     ) -> Result<Option<KeyVersion>> {
         let mut search = Search {
-            read_seq: MAX_SEQ,
+            may_fill: false,
             has_range_deletes: false,
             ..Search::begin(self, hash_key(key), key, seq_max)
         };

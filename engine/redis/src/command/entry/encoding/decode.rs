@@ -16,6 +16,9 @@ use trilith_store::codec::Decoder;
 /// The maximum nesting of commands, so that a million EXPLAIN opcodes cannot overflow the stack.
 const MAX_DEPTH: u8 = 3;
 
+/// The most items for which memory is reserved on the strength of a count alone.
+const MAX_RESERVED_ITEMS: u64 = 64;
+
 /// A zero-copy decoder: arguments are returned as slices of `buffer`.
 pub(super) struct ArgDecoder<'a> {
     pub decoder: Decoder<'a>,
@@ -127,12 +130,15 @@ pub(super) fn decode_body(input: &mut ArgDecoder<'_>, depth: u8) -> Option<Comma
             }
         }
         opcode::ARGV => {
-            let mut args = list(input)?;
-            let spec = find(args.first()?)?;
+            let mut ahead = input.decoder;
+            let (len, name) = (ahead.varint()?, ahead.bytes()?);
+            let spec = find(name)?;
             if let Handler::Call(_) = spec.handler {
-                args.remove(0);
+                input.decoder = ahead;
+                let args = counted(input, len.checked_sub(1)?, arg)?;
                 return Call::from_log(spec, args).map(Command::Call);
             }
+            let mut args = list(input).filter(|args| !args.is_empty())?;
             match parse(&mut args) {
                 Ok(Parsed::Store(Command::Explain { .. }) | Parsed::Session(_)) | Err(_) => {
                     return None;
@@ -177,14 +183,26 @@ fn list(input: &mut ArgDecoder<'_>) -> Option<Vec<Bytes>> {
 
 fn repeated<'a, T>(
     input: &mut ArgDecoder<'a>,
+    decode_item: impl FnMut(&mut ArgDecoder<'a>) -> Option<T>,
+) -> Option<Vec<T>> {
+    let len = input.varint()?;
+    counted(input, len, decode_item)
+}
+
+fn counted<'a, T>(
+    input: &mut ArgDecoder<'a>,
+    len: u64,
     mut decode_item: impl FnMut(&mut ArgDecoder<'a>) -> Option<T>,
 ) -> Option<Vec<T>> {
-    let len = usize::try_from(input.varint()?).ok()?;
     // Each element takes at least one byte for its length, so a larger count means corruption.
-    if len > input.rest().len() {
+    if len > input.rest().len() as u64 {
         return None;
     }
-    (0..len).map(|_| decode_item(input)).collect()
+    let mut items = Vec::with_capacity(len.min(MAX_RESERVED_ITEMS) as usize);
+    for _ in 0..len {
+        items.push(decode_item(input)?);
+    }
+    Some(items)
 }
 
 fn optional(input: &mut ArgDecoder<'_>) -> Option<Option<Bytes>> {

@@ -24,6 +24,8 @@ pub(super) struct Search<'a> {
     pub(super) range_delete_seq: u64,
     /// Versions that have expired by this time are not cached in the hash table.
     pub(super) expiry_cutoff_ms: u64,
+    /// Whether the version found may be cached in the hash table.
+    pub(super) may_fill: bool,
 }
 
 impl<'a> Search<'a> {
@@ -43,6 +45,7 @@ impl<'a> Search<'a> {
             has_range_deletes: tree.unflushed_deletes.may_exist(),
             range_delete_seq: 0,
             expiry_cutoff_ms: 0,
+            may_fill: true,
         }
     }
 
@@ -127,7 +130,7 @@ impl<'a> Search<'a> {
         let is_alive = found.deadline_ms == 0 || found.deadline_ms > self.expiry_cutoff_ms;
         if matches!(found.kind, Kind::Put(_))
             && self.range_delete_seq == 0
-            && self.seq_max >= self.read_seq
+            && self.may_fill
             && is_alive
         {
             let record = Record {
@@ -137,7 +140,7 @@ impl<'a> Search<'a> {
                 deadline_ms: found.deadline_ms,
                 value: &found.value,
             };
-            tree.memory.fill(self.hash, &record, self.read_seq);
+            (tree.memory).fill(self.hash, &record, self.read_seq.min(self.seq_max));
         }
         KeyVersion::new(found.kind, found.deadline_ms, found.value, table)
     }

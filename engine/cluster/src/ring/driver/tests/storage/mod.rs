@@ -3,5 +3,6 @@
 mod bulk_load;
 mod full_disk;
 mod memory;
+mod read_ahead;
 mod reclaim;
 mod reserve;
