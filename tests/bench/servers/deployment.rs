@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use trilith_tests::cluster::poll_for;
 use trilith_tests::process::{is_busy, processor_time};
-use trilith_tests::{Cluster, ClusterOptions, Reply, Server};
+use trilith_tests::{Client, Cluster, ClusterOptions, Reply, Server};
 
 use crate::cluster_status;
 use crate::options::Appendfsync;
@@ -93,6 +93,22 @@ impl Deployment {
     /// The processor time of all processes, and of their children that have exited.
     pub fn processor_time(&self) -> io::Result<Duration> {
         self.pids().into_iter().map(processor_time).sum()
+    }
+
+    /// The time that the first node has spent applying writes, or 0 if it does not report that.
+    pub fn apply_seconds(&self) -> io::Result<f64> {
+        let Reply::Bulk(info) =
+            Client::connect(self.addresses[0])?.call(&["INFO", "everything"])?
+        else {
+            return Ok(0.0);
+        };
+        let info = String::from_utf8_lossy(&info);
+        let field = info
+            .lines()
+            .find_map(|line| line.strip_prefix("apply_microseconds:"));
+        Ok(field
+            .and_then(|us| us.parse().ok())
+            .map_or(0.0, |us: f64| us / 1e6))
     }
 
     /// Waits for flushes, compactions and AOF rewrites to finish.

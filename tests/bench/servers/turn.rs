@@ -22,6 +22,8 @@ pub struct Turn {
     pub p99_ms: f64,
     /// The server's processor time, until it was idle again.
     pub server_seconds: f64,
+    /// The part of the work that a Trilith node does serially, in its applier. 0 for other servers.
+    pub apply_seconds: f64,
     pub generator_seconds: f64,
 }
 
@@ -35,6 +37,7 @@ impl Turn {
     ) -> io::Result<Self> {
         let own_pid = std::process::id();
         let (server_before, own_before) = (server.processor_time()?, processor_time(own_pid)?);
+        let apply_before = server.apply_seconds()?;
         let stats = clients.run(duration)?;
         let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
         if awaits_idle {
@@ -46,6 +49,7 @@ impl Turn {
             seconds: stats.elapsed.as_secs_f64(),
             p99_ms: stats.latencies.quantile_ms(0.99),
             server_seconds: server_time.as_secs_f64(),
+            apply_seconds: server.apply_seconds()? - apply_before,
             generator_seconds: generator_time.as_secs_f64(),
         })
     }
@@ -60,6 +64,7 @@ impl Turn {
             "per_second": self.per_second(),
             "p99_ms": self.p99_ms,
             "processor_seconds": self.server_seconds,
+            "apply_seconds": self.apply_seconds,
             "generator_processor_seconds": self.generator_seconds,
         })
     }
@@ -103,4 +108,10 @@ pub fn processor_us(turns: &[Turn]) -> f64 {
     let seconds: f64 = turns.iter().map(|turn| turn.server_seconds).sum();
     let commands: u64 = turns.iter().map(|turn| turn.commands).sum();
     seconds * 1e6 / commands as f64
+}
+
+/// Returns the applier's time as a fraction of the processor time, over all rounds.
+pub fn serial_share(turns: &[Turn]) -> f64 {
+    let sum = |seconds: fn(&Turn) -> f64| turns.iter().map(seconds).sum::<f64>();
+    sum(|turn| turn.apply_seconds) / sum(|turn| turn.server_seconds)
 }

@@ -20,6 +20,11 @@ pub struct Case {
 }
 
 impl Case {
+    /// Whether a command may block, so that clients would not pipeline others behind it.
+    pub fn may_block(&self) -> bool {
+        (self.commands.iter()).any(|command| command.starts_with("BRPOP"))
+    }
+
     /// The names of the commands.
     pub fn name(&self) -> String {
         let names = self

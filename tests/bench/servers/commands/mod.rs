@@ -28,7 +28,7 @@ const PIPELINE: usize = 16;
 /// Options of the `commands` benchmark.
 #[derive(clap::Args)]
 pub struct Options {
-    /// Run only the cases whose command or data set contains one of these texts
+    /// Run only the cases whose label, such as `ZADD on one large sorted set`, contains one of these texts
     #[arg(long, value_delimiter = ',', value_name = "LIST")]
     only: Vec<String>,
 
@@ -62,7 +62,7 @@ impl Options {
     }
 
     fn selects(&self, set: &str, case: &Case) -> bool {
-        let label = format!("{}, {set}", case.name()).to_lowercase();
+        let label = format!("{} on {set}", case.name()).to_lowercase();
         self.only.is_empty()
             || self
                 .only
@@ -142,7 +142,11 @@ fn measure(
 ) -> io::Result<Turns> {
     Turns::take(programs, options.rounds, |index| {
         let (clients, server) = &mut servers[index];
-        clients.set_iteration(&case.commands, PIPELINE / case.commands.len())?;
+        let steps = match case.may_block() {
+            true => 1,
+            false => PIPELINE / case.commands.len(),
+        };
+        clients.set_iteration(&case.commands, steps)?;
         Turn::run(
             clients,
             server,

@@ -53,7 +53,7 @@ pub struct Options {
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(8..=8_192))]
     memory_mib: Option<u64>,
 
-    /// State of the page cache at the start of each run
+    /// State of the page cache during each run
     #[arg(
         long,
         value_name = "STATE",
@@ -203,14 +203,17 @@ fn measure(workload: &Workload, programs: &[Program], options: &Options) -> io::
 
     Turns::take(programs, options.rounds, |index| {
         let (clients, server) = &mut servers[index];
-        if options.memory_mib.is_some() {
-            options.page_cache.prepare(server.directory.path())?;
+        let mut turn = || {
+            Turn::run(
+                clients,
+                server,
+                Duration::from_millis(options.turn_ms),
+                true,
+            )
+        };
+        match options.memory_mib {
+            Some(_) => options.page_cache.during(server.directory.path(), turn),
+            None => turn(),
         }
-        Turn::run(
-            clients,
-            server,
-            Duration::from_millis(options.turn_ms),
-            true,
-        )
     })
 }

@@ -7,7 +7,7 @@ use crate::load::catalog::Workload;
 use crate::metrics::{format_thousands, geometric_mean, median};
 use crate::programs::Comparison;
 use crate::table::Table;
-use crate::turn::{Turn, Turns, processor_us};
+use crate::turn::{Turn, Turns, processor_us, serial_share};
 
 const MEAN_LABEL: &str = "geometric mean";
 
@@ -59,6 +59,7 @@ impl Report {
             columns.extend(["Throughput to baseline", "Processor time to baseline"]);
         }
         columns.extend(self.servers.iter().map(String::as_str));
+        columns.push("Applier");
         let mut table = Table::new(&columns.join(" | "));
         for row in &self.rows {
             let mut cells = vec![
@@ -68,6 +69,7 @@ impl Report {
             ];
             cells.extend(self.ratios(row).iter().map(|ratio| format!("{ratio:.2}x")));
             cells.extend(row.turns.0.iter().map(|turns| server_cell(turns)));
+            cells.push(format!("{:.0}%", 100.0 * serial_share(&row.turns.0[0])));
             table.add_row(cells);
         }
         let mut cells = vec![format!("**{MEAN_LABEL}**"), String::new(), String::new()];
@@ -85,6 +87,7 @@ impl Report {
             "{}\n\n{}\n\
              Throughput and processor time are Trilith's, as multiples of {}.\n\
              A server's column has its commands per second, the p99 of a round trip, and its processor time per command.\n\
+             Applier is the share of Trilith's processor time that one node spends applying writes, which is serial.\n\
              The load generator used at most {:.0}% of one core.\n",
             self.title,
             table.markdown(),
@@ -139,6 +142,7 @@ mod tests {
             seconds: 1.0,
             p99_ms: 1.0,
             server_seconds: f64::from(processor_ms) / 1e3,
+            apply_seconds: 0.0,
             generator_seconds: 0.5,
         };
         Row {
