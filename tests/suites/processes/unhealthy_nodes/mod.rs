@@ -8,6 +8,7 @@
 mod disks;
 mod fixture;
 mod late_writes;
+mod leases;
 mod load;
 mod readiness;
 mod replacement;
