@@ -1,5 +1,6 @@
 //! Steps shards and executes their effects: packets, wake-ups and storage jobs. No effect runs under a shard's lock.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RequestId};
 use crate::ring::mux::{MuxInput, Packet, PeerMessage};
 use trilith_redis::Mode;
-use trilith_store::{Runtime, Storage, Work};
+use trilith_store::{MaybeSend, Runtime, Storage, Work};
 
 /// The delay before the data of a replica that has left its range is destroyed.
 const DESTROY_DELAY: Duration = Duration::from_millis(1_000);
@@ -70,6 +71,9 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             if let Some(error) = out.failure {
                 return self.fail(error);
             }
+            for job in out.spawned_jobs {
+                self.spawn_job(index, self.job_future(job));
+            }
             let start = |job| self.start_job(index, job);
             let results = Vec::from_iter(out.jobs.into_iter().filter_map(start));
             if results.is_empty() {
@@ -102,8 +106,20 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
             self.spawn_long_job(index, job);
             return None;
         }
+        let mut work = self.job_future(job);
+        let result = poll_once(&mut work);
+        if result.is_none() {
+            self.spawn_job(index, work);
+        }
+        result
+    }
+
+    fn job_future(
+        self: &Arc<Self>,
+        job: StorageJob<S, R>,
+    ) -> Pin<Box<impl Future<Output = Completion<S, R>> + MaybeSend + use<S, R>>> {
         let this = Arc::clone(self);
-        let mut work = Box::pin(async move {
+        Box::pin(async move {
             let result = run_job(&this.env, job).await;
             // A new cluster map is persisted before it takes effect.
             if let Completion::Map(Ok(Some(map))) = &result
@@ -112,14 +128,17 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
                 this.env.transport.persist_map(map).await;
             }
             result
-        });
-        if let Some(result) = poll_once(&mut work) {
-            return Some(result);
-        }
+        })
+    }
+
+    fn spawn_job(
+        self: &Arc<Self>,
+        index: usize,
+        work: impl Future<Output = Completion<S, R>> + MaybeSend + 'static,
+    ) {
         let this = Arc::clone(self);
         let resume = async move { this.resume(index, work.await) };
         self.env.runtime.spawn(Work::Ring, resume);
-        None
     }
 
     /// Runs a job in the background, so that it delays neither heartbeats nor the task that stepped the shard.

@@ -12,10 +12,15 @@ use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId, RequestId};
 use crate::ring::meta::ClusterMap;
 use crate::ring::mux::{Call, MuxEffect, MuxInput, Packet, ReplicaMux};
+use crate::ring::replica::Replica;
 use crate::ring::store::{PiggybackedRead, ReadPosition};
 use crate::ring::trace::Event;
 use trilith_store::sorted::{Queue, SortedMap, sort_unstable};
 use trilith_store::{Error, Result, Runtime, Storage};
+
+/// A follower applies this many entries on another task, so that it can store and acknowledge the next ones meanwhile. For
+/// fewer, the hand-off costs more than it saves. A leader gains nothing, because its replies wait for the apply.
+const MIN_SPAWNED_APPLY_ENTRIES: usize = 128;
 
 /// A notification from the shards to the driver's upper layers.
 pub enum Upcall {
@@ -37,6 +42,8 @@ pub(super) struct Outbox<S: Storage, R: Runtime> {
     /// Whether a replica is being created while its range's previous replica is still being destroyed.
     pub(super) recreates_replica: bool,
     pub(super) jobs: Vec<StorageJob<S, R>>,
+    /// Jobs that get a task of their own, so that the packets do not wait for them.
+    pub(super) spawned_jobs: Vec<StorageJob<S, R>>,
     pub(super) failure: Option<Error>,
     /// Whether the known leader of any range has changed.
     pub(super) leader_changed: bool,
@@ -52,6 +59,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
             upcalls: Vec::new(),
             recreates_replica: false,
             jobs: Vec::new(),
+            spawned_jobs: Vec::new(),
             failure: None,
             leader_changed: false,
             events: Vec::new(),
@@ -160,6 +168,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         }
         if self.has_stopped {
             out.jobs.clear();
+            out.spawned_jobs.clear();
         }
     }
 
@@ -280,7 +289,14 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                 QueueItem::Effect(Effect::Apply(entries)) => {
                     let reads =
                         queue.take_piggybacked_reads(entries.last().map_or(0, |last| last.index));
-                    StorageJob::Apply(range, incarnation, entries, reads)
+                    let is_spawned = entries.len() >= MIN_SPAWNED_APPLY_ENTRIES
+                        && !self.mux.replica(range).is_some_and(Replica::is_leader);
+                    let job = StorageJob::Apply(range, incarnation, entries, reads);
+                    if is_spawned {
+                        out.spawned_jobs.push(job);
+                        continue;
+                    }
+                    job
                 }
                 QueueItem::Effect(Effect::SnapshotOpen { id }) => {
                     self.env.counters.snapshots.add(1);
