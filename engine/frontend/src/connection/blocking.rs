@@ -16,6 +16,7 @@ use trilith_redis::command::{Command, Reply};
 use trilith_session::access::{Identity, Rejection};
 
 use super::Connection;
+use super::socket::FLUSH_BYTES;
 use crate::access::refresh_users;
 use crate::fence::FENCED;
 use crate::live_settings::Setting;
@@ -122,8 +123,10 @@ impl<H: Host> Connection<H> {
         };
         // Each future detects that the other has ended by a dropped sender, unless a denial was sent first.
         let (deny, denied) = oneshot::channel();
-        let (is_running, finished) = oneshot::channel::<()>();
+        let (is_running, mut finished) = oneshot::channel::<()>();
+        let (is_first_attempt, first_attempt_ended) = oneshot::channel::<()>();
         let cancel = async {
+            drop(is_first_attempt);
             let unblocked = async { entry.block().await.ok() };
             let reply = or(unblocked, async { denied.await.ok() }).await;
             reply.unwrap_or(CLOSED)
@@ -141,11 +144,31 @@ impl<H: Host> Connection<H> {
             drop(is_running);
             reply
         };
-        let serving = self.serve_socket(finished, permission_check, deny);
+        let serving = async {
+            if self.hold_replies(first_attempt_ended).await? && finished.try_recv().is_err() {
+                return Ok(());
+            }
+            self.serve_socket(finished, permission_check, deny).await
+        };
         // Poll the socket first, so that no element is popped for a client that is known to have disconnected.
         let (io_result, reply) = zip(serving, running).await;
         self.socket.set_queued(0);
         (reply, io_result)
+    }
+
+    /// Keeps earlier replies in the buffer during the command's first attempt, so that a pipeline of pops that find
+    /// elements needs only one write. Returns `false` if the socket needs attention before that attempt ends.
+    async fn hold_replies(
+        &mut self,
+        first_attempt_ended: oneshot::Receiver<()>,
+    ) -> io::Result<bool> {
+        if self.socket.out.len() >= FLUSH_BYTES
+            || self.must_close()
+            || !self.is_input_within_limit()
+        {
+            return Ok(false);
+        }
+        self.await_activity(first_attempt_ended).await
     }
 
     /// Sends earlier replies and messages, and buffers input, until the command finishes or is denied, or the connection
@@ -175,14 +198,19 @@ impl<H: Host> Connection<H> {
             self.client.deliver(&mut self.socket.out);
         }
         self.socket.send().await?;
-        let must_close =
-            self.socket.is_eof || self.client.entry.outbox.is_closed() || self.shared.is_stopping();
-        let is_within_limit =
-            self.socket.input.len() <= self.shared.settings.get_usize(Setting::QueryBufferLimit);
+        let (must_close, is_within_limit) = (self.must_close(), self.is_input_within_limit());
         if !must_close && !is_within_limit {
             self.count_query_overflow();
         }
         Ok(!must_close && is_within_limit && self.client.may_stay_open())
+    }
+
+    fn must_close(&self) -> bool {
+        self.socket.is_eof || self.client.entry.outbox.is_closed() || self.shared.is_stopping()
+    }
+
+    fn is_input_within_limit(&self) -> bool {
+        self.socket.input.len() <= self.shared.settings.get_usize(Setting::QueryBufferLimit)
     }
 
     /// Waits for input, for a message, or for `done`. Returns whether `done` completed.

@@ -42,6 +42,17 @@ fn commands_before_a_blocking_command_get_replies_and_later_ones_wait() {
 }
 
 #[test]
+fn a_pipeline_of_pops_that_find_elements_gets_its_replies_together() {
+    let fixture = Fixture::new(&[]);
+    let mut client = fixture.connect();
+    let before = client.info_number("total_writes_processed");
+    let replies = client.pipe(&["LPUSH q job", "BRPOP q 0"].repeat(20), 40);
+    assert_eq!(replies, ["1", "[q job]"].repeat(20));
+    let writes = client.info_number("total_writes_processed") - before;
+    assert!(writes < 10, "{writes} writes");
+}
+
+#[test]
 fn nothing_is_popped_for_a_disconnected_or_killed_client() {
     let fixture = Fixture::new(&[]);
     let mut other = fixture.connect();
