@@ -1,12 +1,15 @@
 //! A string that supports partial reads and writes.
 //!
 //! ```text
-//! descriptor = length varint · page size varint
+//! descriptor = length varint · page size varint · summary
 //! ```
 //!
 //! A long string is divided into *extents* of 32 pages. An extent that is written in one piece is one chunk, which the
 //! store keeps out of compactions. The first partial write splits it into pages, which are small enough to be overwritten
 //! in memory, and leaves the extent's chunk empty. Missing chunks, and bytes past the end of a chunk, read as zeros.
+//!
+//! A command may leave a *summary* of the content in the descriptor, which spares later commands from reading the chunks.
+//! Every write discards it.
 
 use std::ops::Range;
 
@@ -52,6 +55,7 @@ pub struct ByteString {
     page_bytes: usize,
     /// The entire string, or `None` if it is chunked.
     inline: Option<Bytes>,
+    summary: Bytes,
 }
 
 impl Collection for ByteString {
@@ -75,6 +79,7 @@ impl Collection for ByteString {
             len: size(MAX_VALUE_BYTES)?,
             page_bytes: size(MAX_PAGE_BYTES)?,
             inline: None,
+            summary: stored.bytes.slice_ref(body.rest()),
         })
     }
 
@@ -104,6 +109,7 @@ impl Collection for ByteString {
             None => self.buffer.save_large(new_id, |header| {
                 put_varint(header, self.len as u64);
                 put_varint(header, self.page_bytes as u64);
+                header.extend_from_slice(&self.summary);
             }),
         }
     }
@@ -117,7 +123,18 @@ impl ByteString {
             buffer: Buffer::new(context),
             len: bytes.len(),
             inline: Some(bytes),
+            summary: Bytes::new(),
         }
+    }
+
+    /// The summary that the last writer has left, or nothing.
+    pub(crate) fn summary(&self) -> &[u8] {
+        &self.summary
+    }
+
+    /// Attaches a summary of the content to a changed string. It is not saved if the string is unchunked.
+    pub(crate) fn set_summary(&mut self, summary: Bytes) {
+        self.summary = summary;
     }
 
     /// The length in bytes.
@@ -246,7 +263,7 @@ impl ByteString {
                 self.write_extent(chunks, part.start, new)?;
             }
         }
-        self.len = len;
+        (self.len, self.summary) = (len, Bytes::new());
         self.buffer.mark_changed();
         self.buffer.charge(chunks)
     }

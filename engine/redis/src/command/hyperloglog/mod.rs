@@ -3,6 +3,7 @@
 //! A sketch is a string in Redis's format, so it can be moved between the two servers with GET and SET. PFCOUNT is a
 //! plain read: unlike Redis it does not write its estimate into the string's header.
 
+mod dense;
 mod estimate;
 mod sketch;
 mod sparse;
@@ -12,7 +13,7 @@ mod tests;
 use bytes::Bytes;
 
 use super::state::{Stop, string};
-use super::{Reply, State, Value};
+use super::{Reply, SEMANTICS_0_3, State, Value};
 use crate::collection::Collection;
 use estimate::index_and_rank;
 use sketch::Sketch;
@@ -35,8 +36,9 @@ pub(super) fn pfadd(
     command.extend(elements.iter().map(|element| &element[..]));
     let updates = elements.iter().map(|element| index_and_rank(element));
     let mut string = state.open_string(key)?;
-    if sketch::is_dense(&string, state)? {
-        sketch::raise_in_place(&mut string, state, updates)?;
+    if dense::is_dense(&string, state)? {
+        let keeps_histogram = state.scope.params.semantics >= SEMANTICS_0_3;
+        dense::raise(&mut string, state, updates, keeps_histogram)?;
         let is_changed = string.is_changed();
         state.save_string(key, string, &command)?;
         return Ok(Reply::Int(is_changed.into()));
@@ -60,7 +62,16 @@ pub(super) fn pfcount(
     (key, others): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let value = string(key, state)?;
+    let value = match state.string_record(key)? {
+        Some(header) if header.is_large => {
+            let string = state.string_of(state.namespace(key), header)?;
+            if let ([], Some(histogram)) = (others, dense::stored_histogram(&string)) {
+                return Ok(Reply::Int(estimate::count(&histogram)));
+            }
+            Some(Value::string(string.read(state, 0..usize::MAX)?, 0))
+        }
+        value => value,
+    };
     let sketch = open(value.as_ref())?;
     let histogram = match (others, sketch.cached_count()) {
         ([], Some(count)) => return Ok(Reply::Int(count)),

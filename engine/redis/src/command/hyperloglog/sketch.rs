@@ -7,23 +7,19 @@
 //! Dense registers have six bits each, lowest bit first. Any client can write the string, so none of it is trusted.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
-
-use trilith_store::abort::Abort;
 
 use super::estimate::{self, Histogram};
 use super::sparse::{self, RaiseOutcome};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
-use crate::collection::{ByteString, Chunks};
 use crate::command::Reply;
 
 pub(super) const HEADER_BYTES: usize = 16;
-const ENCODING_OFFSET: usize = 4;
-const DENSE: u8 = 0;
+pub(super) const ENCODING_OFFSET: usize = 4;
+pub(super) const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
 /// The sign bit of the cached count, in the last byte of the header.
-const STALE_BIT: u8 = 0x80;
-const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
+pub(super) const STALE_BIT: u8 = 0x80;
+pub(super) const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 
 /// A copy-on-write sketch whose header has been validated.
 pub(super) struct Sketch<'a>(Cow<'a, [u8]>);
@@ -118,54 +114,13 @@ impl<'a> Sketch<'a> {
     }
 }
 
-/// Whether a string is a dense sketch.
-pub(super) fn is_dense(string: &ByteString, chunks: &dyn Chunks) -> Result<bool, Abort> {
-    if string.size() != DENSE_BYTES {
-        return Ok(false);
-    }
-    let prefix = string.read(chunks, 0..ENCODING_OFFSET + 1)?;
-    Ok(prefix.strip_prefix(b"HYLL") == Some(&[DENSE]))
-}
-
-/// Raises registers of a dense sketch, and writes only the bytes that change.
-pub(super) fn raise_in_place(
-    string: &mut ByteString,
-    chunks: &dyn Chunks,
-    updates: impl ExactSizeIterator<Item = (usize, u8)>,
-) -> Result<(), Abort> {
-    // For many elements, one read of all registers is cheaper than a read for each.
-    let preloaded = (updates.len() > 8)
-        .then(|| string.read(chunks, 0..DENSE_BYTES))
-        .transpose()?;
-    let mut changed = BTreeMap::new();
-    for (index, rank) in updates {
-        let at = HEADER_BYTES + index / 4 * 3;
-        let mut group = [0; 3];
-        match (changed.get(&at), &preloaded) {
-            (Some(&changed), _) => group = changed,
-            (None, Some(preloaded)) => group.copy_from_slice(&preloaded[at..at + 3]),
-            (None, None) => group.copy_from_slice(&string.read(chunks, at..at + 3)?),
-        }
-        changed.extend(raise_in_group(group, index, rank).map(|group| (at, group)));
-    }
-    for (&at, group) in &changed {
-        string.write(chunks, at, group)?;
-    }
-    if !changed.is_empty()
-        && let [last @ ..STALE_BIT] = string.read(chunks, HEADER_BYTES - 1..HEADER_BYTES)?[..]
-    {
-        string.write(chunks, HEADER_BYTES - 1, &[last | STALE_BIT])?;
-    }
-    Ok(())
-}
-
 /// Returns `group` with register `index` raised to `rank`, or `None` if that register was not lower.
-fn raise_in_group(group: [u8; 3], index: usize, rank: u8) -> Option<[u8; 3]> {
+pub(super) fn raise_in_group(group: [u8; 3], index: usize, rank: u8) -> Option<[u8; 3]> {
     let mut ranks = unpack(group);
     (std::mem::replace(&mut ranks[index % 4], rank) < rank).then(|| pack(ranks))
 }
 
-fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {
+pub(super) fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {
     [
         a & 0x3f,
         a >> 6 | (b & 0x0f) << 2,
