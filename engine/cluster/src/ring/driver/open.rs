@@ -220,9 +220,6 @@ fn replica_options<S: Storage, R: Runtime>(env: &Env<S, R>) -> replica::Options 
     let is_standalone = mode == Mode::Standalone;
     replica::Options {
         retained_bytes: ring.retained_bytes.min(keep_bytes.max(MIN_RETAINED_BYTES)),
-        // Together, many ranges would retain far more than fits the CPU cache, and such entries are slow to free. The recent
-        // ones let a new leader bring the other follower up to date from memory.
-        retained_ms: (!is_standalone).then_some(2 * ring.heartbeat_interval_ms),
         max_unapplied_bytes: ring.max_unapplied_bytes.min(max_unapplied_bytes),
         // In standalone mode, the single range receives the writes of all clients.
         max_uncommitted_bytes: (ring.max_uncommitted_bytes)

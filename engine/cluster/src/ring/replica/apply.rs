@@ -62,10 +62,7 @@ impl Replica {
 
     /// Evicts applied entries from memory, beyond those retained for lagging followers.
     pub(super) fn trim(&mut self) {
-        // Where a failover can lose writes, any replica may need its entries to report them.
-        let retained_ms = (self.options.retained_ms)
-            .filter(|_| self.log.configuration().writes_survive_failover());
-        if retained_ms.is_none() && self.log.bytes() <= self.options.retained_bytes {
+        if self.log.bytes() <= self.options.retained_bytes {
             return;
         }
         let mut upto = self.applied.index;
@@ -82,10 +79,5 @@ impl Replica {
             upto = upto.min(self.snapshot_trim_limit().unwrap_or(Index::MAX));
         }
         self.log.shrink(self.options.retained_bytes, upto);
-        if let Some(retained_ms) = retained_ms {
-            let stored = self.followers().map(|follower| follower.stored);
-            self.log
-                .evict_older_than(retained_ms, stored.fold(upto, Index::min));
-        }
     }
 }

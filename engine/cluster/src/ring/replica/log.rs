@@ -184,14 +184,6 @@ impl MemoryLog {
         self.evict_before(self.base.index + 1 + count as u64);
     }
 
-    /// Evicts the first entries while they are more than `age_ms` older than the last, but none after `upto`.
-    pub(super) fn evict_older_than(&mut self, age_ms: u64, upto: Index) {
-        let cutoff_ms = self.last_time_ms.saturating_sub(age_ms);
-        let is_old = |entry: &&Arc<Entry>| entry.time_ms < cutoff_ms && entry.index <= upto;
-        let count = self.entries.iter().take_while(is_old).count();
-        self.evict_before(self.base.index + 1 + count as u64);
-    }
-
     /// The size of the in-memory entries with indexes in `(after, upto]`.
     pub(super) fn bytes_between(&self, after: Index, upto: Index) -> usize {
         let entries = (after + 1..=upto).filter_map(|index| self.entry(index));

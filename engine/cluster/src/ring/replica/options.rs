@@ -22,8 +22,6 @@ pub struct Options {
     pub read_timeout_ms: u64,
     /// The size of the applied entries that are retained in memory for lagging followers.
     pub retained_bytes: usize,
-    /// If set, an entry that is this much older than the last is retained only by a leader whose follower lacks it.
-    pub retained_ms: Option<u64>,
     /// The maximum size of uncommitted entries.
     pub max_uncommitted_bytes: usize,
     /// The maximum size of the committed entries that a follower has been sent but has not applied. The same amount is
@@ -76,7 +74,6 @@ impl Default for Options {
             append_timeout_ms: 400,
             read_timeout_ms: 2_000,
             retained_bytes: 1 << 20,
-            retained_ms: None,
             max_uncommitted_bytes: 16 << 20,
             max_unapplied_bytes: 16 << 20,
             scrub_bytes: 8 << 20,

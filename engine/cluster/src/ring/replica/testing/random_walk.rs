@@ -89,7 +89,6 @@ impl RandomWalk {
             } else {
                 1 << 20
             },
-            retained_ms: (self.seed % 3 == 2).then_some(50),
             max_unapplied_bytes: 900,
             announces_commits: self.seed % 4 == 3,
             max_message_bytes: 300,

@@ -214,30 +214,6 @@ fn an_isolated_leader_reports_lost_writes_beyond_its_retention_limit() {
     assert_no_violations(&cluster);
 }
 
-#[test]
-fn old_entries_stay_in_memory_only_while_a_follower_lacks_them() {
-    let options = Options {
-        retained_ms: Some(50),
-        ..Options::default()
-    };
-    let mut cluster = Cluster::with_options((3, 2, 2), 3, options, FsyncPolicy::Always, 1);
-    cluster.elect(1);
-    let write = |cluster: &mut Cluster| {
-        for _ in 0..20 {
-            cluster.push(1);
-            cluster.run(20);
-        }
-        let logs = [1, 2].map(|node| &cluster.replica(node).log);
-        logs.map(|log| log.last().index - log.base().index)
-    };
-    assert_eq!(write(&mut cluster), [3, 3]);
-    cluster.crash(3);
-    assert_eq!(write(&mut cluster), [20, 3]);
-    cluster.restart(3);
-    assert_eq!(write(&mut cluster), [3, 3]);
-    assert_no_violations(&cluster);
-}
-
 /// A replica drops messages while it installs a snapshot, so it must request the read index again afterwards.
 #[test]
 fn a_read_index_dropped_during_a_snapshot_is_requested_again() {
