@@ -7,6 +7,7 @@ use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
@@ -20,10 +21,14 @@ use super::socket::FLUSH_BYTES;
 use crate::access::refresh_users;
 use crate::fence::FENCED;
 use crate::live_settings::Setting;
+use crate::wait::timeout;
 use crate::{Host, Shared};
 
 /// Cancels the wait of a closing connection. This reply is never sent: clients reconnect and block again.
 const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
+
+/// How long earlier replies wait for a blocking command's first attempt. That attempt takes seconds if its range has no leader.
+const MAX_REPLY_DELAY: Duration = Duration::from_millis(10);
 
 /// Checks a blocked command against its user's current permissions and RING FENCE. The driver checks before each pop, which
 /// another client's task may run before this connection has noticed a change.
@@ -157,18 +162,22 @@ impl<H: Host> Connection<H> {
     }
 
     /// Keeps earlier replies in the buffer during the command's first attempt, so that a pipeline of pops that find
-    /// elements needs only one write. Returns `false` if the socket needs attention before that attempt ends.
+    /// elements needs only one write. Returns whether the attempt has ended before the socket needed attention.
     async fn hold_replies(
         &mut self,
         first_attempt_ended: oneshot::Receiver<()>,
     ) -> io::Result<bool> {
-        if self.socket.out.len() >= FLUSH_BYTES
+        if !(1..FLUSH_BYTES).contains(&self.socket.out.len())
             || self.must_close()
             || !self.is_input_within_limit()
         {
             return Ok(false);
         }
-        self.await_activity(first_attempt_ended).await
+        let host = self.host.clone();
+        let activity = self.await_activity(first_attempt_ended);
+        timeout(&host, MAX_REPLY_DELAY, activity)
+            .await
+            .unwrap_or(Ok(false))
     }
 
     /// Sends earlier replies and messages, and buffers input, until the command finishes or is denied, or the connection

@@ -10,6 +10,7 @@ mod fixture;
 mod late_writes;
 mod leases;
 mod load;
+mod pipelines;
 mod readiness;
 mod replacement;
 mod stale_copies;
