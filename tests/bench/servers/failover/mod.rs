@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use trilith_store::random::Random;
-use trilith_tests::Cluster;
+use trilith_tests::{Client, Cluster, Reply};
 
 use crate::cluster_status::{self, elements};
 use crate::load::routing::key_in_range;
@@ -35,6 +35,10 @@ pub struct Options {
     /// Planned shutdowns (SIGTERM) instead of kills
     #[arg(long)]
     planned: bool,
+
+    /// Enable leader leases
+    #[arg(long)]
+    leases: bool,
 
     /// Fsync policies, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "everysec,always")]
@@ -131,6 +135,14 @@ impl Round {
     }
 }
 
+fn enable_leases(cluster: &Cluster) -> io::Result<()> {
+    let reply = Client::connect(cluster.addresses()[0])?.call(&["RING", "READS", "lease"])?;
+    match reply == Reply::ok() {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("cannot enable leases: {reply:?}"))),
+    }
+}
+
 /// Runs all rounds on a new cluster under the light load, and returns them with the load's statistics.
 fn measure(
     options: &Options,
@@ -141,6 +153,9 @@ fn measure(
     let directory = tempfile::tempdir()?;
     let cluster = options.quorum.cluster().server(policy.server());
     let mut cluster = cluster.start(directory.path())?;
+    if options.leases {
+        enable_leases(&cluster)?;
+    }
     let interval = Duration::from_secs(options.clients as u64) / options.writes_per_second.max(1);
     let config = Config {
         clients: options.clients,
