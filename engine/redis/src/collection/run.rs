@@ -245,19 +245,25 @@ impl Run {
         &self,
         mut predicate: impl FnMut(usize, Part<'_>) -> bool,
     ) -> Result<(Span, Span), Corrupt> {
-        self.skip(|index, key, _| predicate(index, key))
+        self.skip(|index, key, _| predicate(index, key), |_| ())
     }
 
     /// Skips `first` entries, and then those whose 8-byte prefix is below that of `key`. May stop before the last entry
-    /// below `key`.
+    /// below `key`. `on_skip` receives the value of each skipped entry.
     #[inline(always)]
-    pub(super) fn skip_below(&self, first: usize, key: &[u8]) -> Result<(Span, Span), Corrupt> {
+    pub(super) fn skip_below(
+        &self,
+        first: usize,
+        key: &[u8],
+        on_skip: impl FnMut(Part<'_>),
+    ) -> Result<(Span, Span), Corrupt> {
         let bound = prefix(key);
         // Separators are short, and branching on their length would be mispredicted. So the 8-byte prefix may include bytes
         // after the separator. That can only increase the prefix, so no entry is wrongly skipped.
-        self.skip(|index, stored, tail| {
+        let is_below = |index, stored: Part<'_>, tail: &[u8]| {
             index < first || (!stored.overflows && prefix(tail) < bound)
-        })
+        };
+        self.skip(is_below, on_skip)
     }
 
     /// Like [`Self::skip_while`], but `predicate` also receives the bytes from the key to the end of the run.
@@ -265,6 +271,7 @@ impl Run {
     fn skip(
         &self,
         mut predicate: impl FnMut(usize, Part<'_>, &[u8]) -> bool,
+        mut on_skip: impl FnMut(Part<'_>),
     ) -> Result<(Span, Span), Corrupt> {
         let (mut rest, mut index) = (Decoder::new(&self.bytes[self.start..]), 0);
         let mut last_len = rest.rest().len();
@@ -276,7 +283,7 @@ impl Run {
             if !predicate(index, key, tail) {
                 break;
             }
-            Part::decode(&mut next).ok_or(Corrupt)?;
+            on_skip(Part::decode(&mut next).ok_or(Corrupt)?);
             (last_len, rest, index) = (rest.rest().len(), next, index + 1);
         }
         let position = |index, remaining| Span {

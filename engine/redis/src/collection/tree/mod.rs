@@ -324,8 +324,17 @@ fn choose_child<'a>(
     let first = match target {
         Target::Last => return Ok(run.entry(run.len().wrapping_sub(1))?),
         // All children before the last separator that is certainly below the key can be skipped without a full comparison.
-        Target::Key(key) => run.skip_below(1, key)?.0,
-        Target::RankedKey(_) | Target::Rank(_) => run.end(End::Front),
+        Target::Key(key) => run.skip_below(1, key, |_| ())?.0,
+        Target::RankedKey(key) => {
+            let mut last_len = 0;
+            let count = |child: Part<'_>| {
+                *before = before.saturating_add(last_len);
+                // `descend` rejects the rank that results from a corrupt count.
+                last_len = Decoder::new(child.bytes).varint().unwrap_or(u64::MAX);
+            };
+            run.skip_below(1, key, count)?.0
+        }
+        Target::Rank(_) => run.end(End::Front),
     };
     let mut chosen = run.entry_after(first)?.ok_or(Corrupt)?;
     while let Some(next) = run.entry_after(chosen.span.after())? {
@@ -356,7 +365,7 @@ pub(super) fn search(
     leaf: &Run,
     key: &[u8],
 ) -> Result<Span, Abort> {
-    let (_, mut position) = leaf.skip_below(0, key)?;
+    let (_, mut position) = leaf.skip_below(0, key, |_| ())?;
     while let Some(entry) = leaf.entry_after(position)? {
         match compare(chunks, buffer, entry.key, key)? {
             Ordering::Less => position = entry.span.after(),

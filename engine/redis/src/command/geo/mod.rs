@@ -43,8 +43,10 @@ fn parse_unit_m(arg: &[u8]) -> Result<f64, Reply> {
     unit.map(|&(_, metres)| metres).ok_or(UNKNOWN_UNIT)
 }
 
+/// Formats a distance with four decimals. Integers are several times faster to format than floats.
 fn distance_reply(distance: f64) -> Reply {
-    Reply::text(format!("{distance:.4}"))
+    let scaled = (distance * 10_000.0).round_ties_even() as u64;
+    Reply::text(format!("{}.{:04}", scaled / 10_000, scaled % 10_000))
 }
 
 fn position_reply(score: f64) -> Reply {
