@@ -104,6 +104,15 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: program-*-linux-gnu
+          merge-multiple: true
+      - name: Unpack the profile-guided programs
+        run: |
+          mkdir -p programs/amd64 programs/arm64
+          tar -xzf trilith-*-x86_64-unknown-linux-gnu.tar.gz --strip-components 1 --directory programs/amd64
+          tar -xzf trilith-*-aarch64-unknown-linux-gnu.tar.gz --strip-components 1 --directory programs/arm64
       - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
       - uses: docker/login-action@v3
@@ -115,6 +124,7 @@ jobs:
         with:
           context: .
           file: packaging/Dockerfile
+          build-contexts: programs=programs
           platforms: linux/amd64,linux/arm64
           push: true
           tags: |
