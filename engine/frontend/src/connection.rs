@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use futures_channel::oneshot;
 use futures_lite::future::or;
 use trilith_cluster::ring::driver::{CommandBatch, View};
 use trilith_redis::command::table::find;
@@ -107,6 +108,8 @@ enum ReplySlot<H: Host> {
     RestoreError(Option<CommandId>, Reply),
     /// Filled by the batch's next reply, which is to EXEC.
     Transaction(PendingExec<H>),
+    /// The batch's next reply is to a blocking pop. It is passed on instead of written, because a null means "block".
+    PopAttempt(oneshot::Sender<Reply>),
 }
 
 impl<H: Host> Connection<H> {
@@ -247,7 +250,7 @@ impl<H: Host> Connection<H> {
                 .take_while(|(spec, _)| !spec.has_flag(Flag::Write))
                 .filter(|(spec, _)| spec.has_flag(Flag::ReadOnly))
                 .map(|(_, key)| (self.client.database(), key));
-            self.host.store().prefetch(keys);
+            self.host.prefetch_for_sync_reads(keys);
         }
     }
 

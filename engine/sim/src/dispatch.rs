@@ -1,10 +1,10 @@
 //! Passes the commands of simulated clients to a node through the same entry points as the server's connections:
 //! `try_execute_sync` for reads at the start of a pipeline, `execute_prefix` for the rest, and `execute_blocking` for a
-//! command that may block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
+//! command that is likely to block. No client may call `Driver::execute`, which the server does not use for its clients' commands.
 
 use super::output::Node;
 use trilith_cluster::ring::driver::{Client, CommandBatch, Consistency};
-use trilith_redis::command::{Command, Encoder, Protocol, Reply, ReplyStream};
+use trilith_redis::command::{BlockingCommand, Command, Encoder, Protocol, Reply, ReplyStream};
 use trilith_redis::resp::read_reply;
 
 /// Runs a pipeline. The replies are those that a RESP2 client would receive.
@@ -65,6 +65,12 @@ pub(super) async fn execute_one(
     consistency: Consistency,
     cancel: impl Future<Output = Reply>,
 ) -> Reply {
+    if node.should_try_pop(&command, &node.new_batch()) {
+        let mut replies = execute(node, vec![command.clone()], consistency).await;
+        if let Some(reply) = BlockingCommand::non_null(replies.remove(0)) {
+            return reply;
+        }
+    }
     if command.may_block() {
         return node.execute_blocking(command, consistency, cancel).await;
     }

@@ -143,6 +143,11 @@ impl<H: Host> Connection<H> {
                     self.shared.record_reply(&reply);
                     reply
                 }
+                ReplySlot::PopAttempt(sender) => {
+                    // The receiver outlives the batch.
+                    let _result = sender.send(replies.next().unwrap_or(NO_REPLY));
+                    continue;
+                }
             };
             // Stop tracking the size once it is below the threshold for memory accounting.
             queued_bytes = match queued_bytes > UNCOUNTED_BYTES {

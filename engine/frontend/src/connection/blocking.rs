@@ -13,11 +13,11 @@ use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_lite::future::{or, zip};
 use trilith_cluster::ring::driver::{Consistency, PermissionCheck};
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::{BlockingCommand, Command, Reply};
 use trilith_session::access::{Identity, Rejection};
 
-use super::Connection;
 use super::socket::FLUSH_BYTES;
+use super::{Connection, ReplySlot};
 use crate::access::refresh_users;
 use crate::fence::FENCED;
 use crate::live_settings::Setting;
@@ -69,6 +69,29 @@ impl<H: Host> fmt::Debug for BlockedCommandCheck<H> {
 }
 
 impl<H: Host> Connection<H> {
+    /// Runs a blocking pop as the last command of the batch, if it is unlikely to block. That is much cheaper than
+    /// [`Self::run_blocking`]. Returns whether the client has its reply.
+    pub(super) async fn try_pop(&mut self, command: &Command) -> io::Result<bool> {
+        // Replies that are ready must not wait for the pop, which takes seconds without a quorum.
+        if !self.socket.out.is_empty()
+            || self.must_close()
+            || !self.host.should_try_pop(command, &self.batch)
+        {
+            return Ok(false);
+        }
+        let (sender, mut receiver) = oneshot::channel();
+        self.push(command.clone(), ReplySlot::PopAttempt(sender));
+        self.finish_batch().await?;
+        // Without a reply, `push` has rejected the command.
+        if let Ok(Some(reply)) = receiver.try_recv() {
+            let Some(reply) = BlockingCommand::non_null(reply) else {
+                return Ok(false);
+            };
+            self.reply(reply);
+        }
+        Ok(true)
+    }
+
     /// Runs a command that may block, after the earlier commands have finished. Later commands wait for it.
     pub(super) async fn run_blocking(&mut self, command: Command) -> io::Result<()> {
         self.finish_batch().await?;

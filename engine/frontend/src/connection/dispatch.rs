@@ -91,6 +91,9 @@ impl<H: Host> Connection<H> {
                 let command = command.in_database(self.client.database());
                 if command.may_block() {
                     // Boxed, to keep the connection's future small.
+                    if Box::pin(self.try_pop(&command)).await? {
+                        return Ok(());
+                    }
                     return Box::pin(self.run_blocking(command)).await;
                 }
                 // The fast path requires that no reply is pending, because replies must keep the order of their commands.

@@ -53,6 +53,18 @@ fn a_pipeline_of_pops_that_find_elements_gets_its_replies_together() {
 }
 
 #[test]
+fn a_pop_blocks_if_its_own_pipeline_has_taken_the_element() {
+    let fixture = Fixture::new(&[]);
+    let (mut client, mut other) = (fixture.connect(), fixture.connect());
+    other.assert_reply("RPUSH q first", "1");
+    assert_eq!(client.pipe(&["LPOP q", "BLPOP q 0", "PING"], 1), ["first"]);
+    await_blocked(&mut other, 1);
+    other.assert_reply("RPUSH q second", "1");
+    assert_eq!(client.receive_text(), "[q second]");
+    assert_eq!(client.receive_text(), "PONG");
+}
+
+#[test]
 fn nothing_is_popped_for_a_disconnected_or_killed_client() {
     let fixture = Fixture::new(&[]);
     let mut other = fixture.connect();

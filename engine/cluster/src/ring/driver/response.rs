@@ -69,8 +69,8 @@ impl From<Failure> for Reply {
                 "TRYAGAIN the connection was closed while this node could not serve it: nothing was written"
             }
             Failure::ReadOvertakenByWrite => {
-                "TRYAGAIN the leader changed before this read ran, and a later write of the pipeline may have taken \
-                 effect: try again"
+                "TRYAGAIN the leader changed or this node fell behind before this read ran, and a later write of the \
+                 pipeline may have taken effect: try again"
             }
             Failure::TooLarge(reply) => return *reply,
         })

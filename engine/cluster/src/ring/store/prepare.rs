@@ -105,7 +105,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Prefetches the records of these keys into the CPU cache, so that their cache misses overlap.
-    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
+    pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let mode = self.mode();
         let hash_of = |(database, key)| prefetch_hash(mode.namespace_of(database, key), key);
         // Skip long keys before computing their slots: a supposed key may be any argument, such as a script.

@@ -1,6 +1,7 @@
 //! Runs reads on the applied state. Expiry is judged by the log's time (the timestamp of the last applied entry), not by
 //! the wall clock.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::{Overlay, RangeStore, invalid_error};
@@ -112,41 +113,60 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .ok()?
     }
 
-    /// Serves a GET from memory, if the range has applied `min_index`. `None` if [`RangeStore::read_range`] is needed.
+    /// Serves a read from memory, if the range has applied `min_index`. `None` if [`RangeStore::read_range`] is needed.
     #[inline]
-    pub(crate) fn try_get(
+    pub(crate) fn try_read(
         &self,
         range: RangeId,
         command: &Command,
         min_index: Index,
         clock: impl Fn() -> u64,
-    ) -> Option<Reply> {
-        let (database, Command::Get(key)) = command.split_database() else {
-            return None;
-        };
+        paging: Paging,
+    ) -> Option<(Reply, ReadSummary)> {
         let backward_clock_steps = self.inner.backward_clock_steps.load(SeqCst);
-        let applied = self.ranges().status(range).ok()?.applied;
+        let status = self.ranges().status(range).ok();
+        let applied = status.filter(|status| !status.is_replacing)?.applied;
         // A backward clock step changes `clock` when its entry is appended, but `applied.time_ms` only on apply.
         let now_ms = || clock().max(applied.time_ms);
-        let (namespace, mut value) = (self.mode().namespace_of(database, key), Vec::new());
-        let is_found = self.get_cached(namespace, key, now_ms, &mut value)?;
+        let range_id = u16::try_from(range).ok()?;
+        let (reply, reads) = match command.split_database() {
+            (database, Command::Get(key)) => {
+                let (range, mut value) = (range_id, Vec::new());
+                let namespace = Namespace { range, database };
+                let is_found = self.get_cached(namespace, key, now_ms, &mut value)?;
+                let reads = ReadSummary {
+                    hits: is_found.into(),
+                    misses: (!is_found).into(),
+                    ..ReadSummary::default()
+                };
+                let reply = is_found.then(|| Reply::Bulk(value.into()));
+                (reply.unwrap_or(Reply::Null), reads)
+            }
+            _ if reply_depends_on_time(command) => return None,
+            _ => self.read_cached(command, range_id..range_id + 1, applied.time_ms, paging)?,
+        };
         let status = self.ranges().status(range).ok()?;
+        // The state that was read may be newer than `applied`, but not newer than `status`.
+        let is_live = |deadline_ms| deadline_ms > now_ms().max(status.applied.time_ms);
         let is_valid = !status.is_replacing
             && status.applied.index >= min_index
+            && reads.first_deadline_ms.is_none_or(is_live)
             && self.inner.backward_clock_steps.load(SeqCst) == backward_clock_steps;
-        is_valid.then(|| match is_found {
-            true => Reply::Bulk(value.into()),
-            false => Reply::Null,
-        })
+        is_valid.then_some((reply, reads))
     }
 
-    /// Serves any read from memory, provided that its reply is neither paged nor an error.
+    /// Serves any read from memory, provided that its reply is neither paged nor an error. Its keys must be in `ranges`.
     pub(crate) fn read_cached(
         &self,
         command: &Command,
+        ranges: Range<u16>,
         now_ms: u64,
+        paging: Paging,
     ) -> Option<(Reply, ReadSummary)> {
-        let scope = self.read_scope(command, now_ms, Paging::IfLong);
+        let scope = Scope {
+            ranges,
+            ..self.read_scope(command, now_ms, paging)
+        };
         try_read_inline(command, self.overlay().records(), scope)
     }
 

@@ -1,5 +1,6 @@
 //! The interface to a running node for its host: the server, simulator or other program that embeds it.
 
+mod commands;
 mod health;
 
 use std::sync::Arc;
@@ -7,10 +8,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::open::{self, OpenedStore};
-use super::response::{into_replies, into_reply};
+use super::response::into_reply;
 use super::{
-    BlockedStats, Client, CommandBatch, Components, Consistency, DataLimit, DriverOptions,
-    DriverStats, Failure, Op, PermissionCheck, RangeStatus, Service, Transport, View,
+    Components, Consistency, DataLimit, DriverOptions, DriverStats, Op, RangeStatus, Service,
+    Transport, View,
 };
 use crate::ring::effect::Input;
 use crate::ring::ids::{NodeId, RangeId};
@@ -19,7 +20,7 @@ use crate::ring::mux::Packet;
 use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Encoder, KeyspaceListener, Reply, WatchResult};
+use trilith_redis::command::{KeyspaceListener, Reply, WatchResult};
 use trilith_store::{Result, Runtime, Storage};
 
 /// A handle to a running node. Clones refer to the same node.
@@ -187,95 +188,6 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Returns false if that cannot be confirmed within five seconds.
     pub async fn await_applied(&self, range: RangeId) -> bool {
         self.inner.admin.await_applied(range).await
-    }
-
-    /// Runs commands, on whichever node leads each range, and returns a reply for each. Commands on the same range take
-    /// effect in order. A failed command gets an error reply. If a range has no leader, its commands wait up to five
-    /// seconds.
-    pub async fn execute(&self, batch: Vec<Command>, consistency: Consistency) -> Vec<Reply> {
-        into_replies(self.inner.dispatcher.execute(batch, consistency).await)
-    }
-
-    /// Creates the command batch for a new client, which reuses it for all of its commands.
-    pub fn new_batch(&self) -> CommandBatch {
-        self.inner.dispatcher.new_batch()
-    }
-
-    /// Like [`execute`](Self::execute), but may stop early to limit the memory that replies use. At least the first command
-    /// runs. The rest stay in `batch`, and must be resubmitted before any other command from the client.
-    pub async fn execute_prefix(
-        &self,
-        batch: &mut CommandBatch,
-        consistency: Consistency,
-        client: &dyn Client,
-    ) -> Vec<Reply> {
-        let dispatcher = &self.inner.dispatcher;
-        let responses = dispatcher.execute_prefix(batch, consistency, Some(client));
-        into_replies(responses.await)
-    }
-
-    /// Whether the batch's client will be checked for disconnection before its next write, as after an outage (rule 17).
-    pub fn needs_disconnect_check(&self, batch: &CommandBatch) -> bool {
-        self.inner.dispatcher.needs_disconnect_check(batch)
-    }
-
-    /// Returns the error reply for a blocking write whose client disconnected during an outage (rule 17). Such a command
-    /// must not run, as the element that it pops would be lost. `batch` is the client's batch.
-    pub fn reject_if_disconnected(
-        &self,
-        batch: &mut CommandBatch,
-        client: &dyn Client,
-    ) -> Option<Reply> {
-        let is_abandoned = self.inner.dispatcher.is_abandoned(batch, client);
-        is_abandoned.then(|| Failure::Abandoned.into())
-    }
-
-    /// Runs a command that [may block](Command::may_block), waiting until it finds data or times out.
-    /// [`execute`](Self::execute) tries such a command only once.
-    ///
-    /// `cancel` is first polled when the wait begins, or after a wait for a leader. Once `cancel` is ready, its output is
-    /// returned as the reply, unless an in-flight pop gets an element. Dropping the returned future instead may lose the
-    /// elements of in-flight pops.
-    pub async fn execute_blocking(
-        &self,
-        command: Command,
-        consistency: Consistency,
-        cancel: impl Future<Output = Reply>,
-    ) -> Reply {
-        let blocking = &self.inner.blocking;
-        blocking.execute(command, consistency, None, cancel).await
-    }
-
-    /// Like [`execute_blocking`](Self::execute_blocking), but pops no element once `permission_check` denies the command.
-    pub async fn execute_blocking_with(
-        &self,
-        command: Command,
-        consistency: Consistency,
-        permission_check: Arc<dyn PermissionCheck>,
-        cancel: impl Future<Output = Reply>,
-    ) -> Reply {
-        let (blocking, permission_check) = (&self.inner.blocking, Some(permission_check));
-        blocking
-            .execute(command, consistency, permission_check, cancel)
-            .await
-    }
-
-    /// Statistics of this node's blocked clients.
-    pub fn blocked_stats(&self) -> BlockedStats {
-        self.inner.blocking.stats()
-    }
-
-    /// Serves a read synchronously if the data is in memory and no other node is needed. Otherwise returns false and writes
-    /// nothing.
-    pub fn try_execute_sync(
-        &self,
-        command: &Command,
-        consistency: Consistency,
-        out: &mut Encoder<'_>,
-    ) -> bool {
-        self.inner
-            .dispatcher
-            .try_execute_sync(command, consistency, out)
     }
 
     /// Sets whether expired keys are removed automatically, which is the default. Clients never see expired keys,

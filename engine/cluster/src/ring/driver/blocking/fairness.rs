@@ -80,6 +80,10 @@ impl RemoteWaiters {
             .retain(|_, remotes| remotes.values().any(is_current));
     }
 
+    pub(super) fn has_waiter(&self, id: &QueueId) -> bool {
+        (self.by_node.values()).any(|remotes| remotes.contains_key(id))
+    }
+
     fn waiting_for(&mut self, id: &QueueId) -> impl Iterator<Item = &mut RemoteWaiter> {
         (self.by_node.values_mut()).filter_map(|remotes| remotes.get_mut(id))
     }

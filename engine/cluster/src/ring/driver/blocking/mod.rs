@@ -24,7 +24,9 @@ use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, S
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::{OldestWaiter, PeerMessage};
 use trilith_redis::Mode;
-use trilith_redis::command::{BlockingCommand, Command, KeyspaceListener, Reply, WaitSource};
+use trilith_redis::command::{
+    BlockingCommand, Command, KeyspaceListener, Paging, Reply, WaitSource,
+};
 use trilith_store::{Runtime, Storage};
 
 use queues::{BlockedStats, PermissionCheck, Request};
@@ -64,6 +66,28 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     /// Wakes every client to retry. On a stopped node, the retry returns an error.
     pub fn wake_all(&self) {
         self.waiters.poll(|_| true);
+    }
+
+    /// Whether a blocking pop would find an element that no other client waits for. This is only a hint, from the local
+    /// state.
+    pub fn is_likely_to_pop(&self, command: &Command) -> bool {
+        let is_pop = |wait: &BlockingCommand| {
+            matches!(wait.source, WaitSource::List | WaitSource::SortedSet)
+        };
+        let Some(wait) = BlockingCommand::from_command(command).filter(is_pop) else {
+            return false;
+        };
+        let (store, now_ms) = (&self.env.store, self.env.runtime.wall_ms());
+        let has_element = |key: &Bytes| {
+            let is_positive = |probe: &Command| {
+                let ranges = 0..self.env.mode.range_count();
+                let length = store.read_cached(probe, ranges, now_ms, Paging::Never);
+                matches!(length, Some((Reply::Int(1..), _)))
+            };
+            (wait.source.probe(wait.database, key).iter()).any(is_positive)
+                && self.applies_locally(self.env.mode.range_of(key))
+        };
+        !self.waiters.has_competitor(&wait) && wait.keys().iter().any(has_element)
     }
 
     pub async fn execute(

@@ -14,7 +14,7 @@ use crate::ring::driver::Failure;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::OldestWaiter;
 use trilith_redis::Mode;
-use trilith_redis::command::{Event, KeyspaceListener, Reply};
+use trilith_redis::command::{BlockingCommand, Event, KeyspaceListener, Reply};
 
 /// The shared queues of blocked clients, which key changes mark as ready.
 #[derive(Debug)]
@@ -55,16 +55,29 @@ impl Waiters {
         count.is_some_and(|count| count.load(SeqCst) > 0)
     }
 
+    /// Whether any client waits for one of a command's keys, here or, as far as is known, on another node.
+    pub(super) fn has_competitor(&self, wait: &BlockingCommand) -> bool {
+        let queues = self.queues.lock();
+        wait.keys().iter().any(|key| {
+            let id = self.queue_of(wait, key.clone());
+            !queues.has_fewer_waiters_than(&id, 1) || queues.remote_waiters.has_waiter(&id)
+        })
+    }
+
+    fn queue_of(&self, wait: &BlockingCommand, key: Bytes) -> QueueId {
+        QueueId {
+            range: self.mode.range_of(&key),
+            database: wait.database,
+            key,
+            source: wait.source.clone(),
+        }
+    }
+
     /// Puts a client at the end of its keys' queues.
     pub(super) fn join(&self, request: Request) -> QueueRegistration<'_> {
         let wait = &request.command;
-        let queue_of = |key: &Bytes| QueueId {
-            range: self.mode.range_of(key),
-            database: wait.database,
-            // A queue may outlive this client, and must not keep the client's input buffer alive.
-            key: Bytes::copy_from_slice(key),
-            source: wait.source.clone(),
-        };
+        // A queue may outlive this client, and must not keep the client's input buffer alive.
+        let queue_of = |key: &Bytes| self.queue_of(wait, Bytes::copy_from_slice(key));
         let ids: Arc<[QueueId]> = wait.keys().iter().map(queue_of).collect();
         self.client_count.fetch_add(1, SeqCst);
         for id in ids.iter() {

@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 
 use crate::ring::driver::Response;
+use crate::ring::driver::route::Route;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Task};
 
 /// Commands for [`Driver::execute_prefix`](crate::ring::driver::Driver::execute_prefix), which removes completed ones.
@@ -48,6 +50,14 @@ impl CommandBatch {
     #[inline]
     pub fn has_writes(&self) -> bool {
         self.commands.iter().any(Command::is_write)
+    }
+
+    /// Whether all commands are writes to the range of `next`. A read beside them would depend on their outcome.
+    pub(in crate::ring::driver) fn shares_commit_with(&self, next: &Command, mode: Mode) -> bool {
+        let range_of = |command| Route::of(command, mode, false).range();
+        let is_on_range =
+            |command| range_of(command).is_some_and(|range| Some(range) == range_of(next));
+        (self.commands.iter()).all(|command| command.is_write() && is_on_range(command))
     }
 
     /// Returns the memory used by completed replies that are buffered until earlier commands complete.

@@ -85,10 +85,20 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         consistency: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        let range = Route::of(command, self.env.mode, false).range();
-        range.is_some_and(|range| {
-            consistency.r <= 1 && self.logs.solo.read_now(range, command, out).is_some()
-        })
+        let log = &self.logs.solo;
+        let served = match Route::of(command, self.env.mode, false) {
+            _ if consistency.r > 1 => None,
+            Route::Range(range) => log.read_now(range, command, out),
+            Route::Scatter | Route::CrossSlot
+                if self.logs.can_span_ranges(consistency)
+                    && !command.is_write()
+                    && !command.touches_any_range() =>
+            {
+                log.read_now_across_ranges(command, out)
+            }
+            _ => None,
+        };
+        served.is_some()
     }
 
     pub async fn execute(&self, commands: Vec<Command>, consistency: Consistency) -> Vec<Response> {

@@ -39,7 +39,32 @@ impl<S: Storage, R: Runtime> Dispatcher<S, R> {
         if is_solo && is_write && self.execute_pipeline(execution, routes).await.is_some() {
             return;
         }
+        if let Some(range) = self.replicated_read_range(execution, routes) {
+            let commands = &execution.batch.commands[execution.next()..][..routes.len()];
+            let (caller, buffer) = (&execution.caller, &mut execution.buffer);
+            let reads = (self.proposer).run_reads(range, commands, consistency, caller, buffer);
+            if reads.await.is_some() {
+                return;
+            }
+        }
         Box::pin(self.execute_operations(execution, routes)).await;
+    }
+
+    /// Returns the range of the next commands, if they all read the same replicated range.
+    fn replicated_read_range(
+        &self,
+        execution: &Execution<'_>,
+        routes: &[Route],
+    ) -> Option<RangeId> {
+        let commands = &execution.batch.commands[execution.next()..][..routes.len()];
+        let range = routes[0]
+            .range()
+            .filter(|_| !self.cluster.is_single_node())?;
+        let is_read_batch = !commands.iter().any(Command::needs_entry)
+            && routes.iter().all(|route| *route == routes[0])
+            && !self.logs.solo.owns(range)
+            && self.cluster.supports_semantics_v4();
+        is_read_batch.then_some(range)
     }
 
     /// Whether a command may have a large reply that this node must buffer as soon as the command is submitted.

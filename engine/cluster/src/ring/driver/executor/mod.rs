@@ -116,12 +116,12 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
     /// Runs a local client's job. The job is abandoned if it is blocked on a stalled disk and this node no longer leads the
     /// range.
     async fn run_local_job(self: &Arc<Self>, job: &Arc<Job>) -> Result<Progress, Outcome> {
-        let is_deposed =
-            || matches!(job.scope, KeyScope::Range(range) if !self.shards.leads(range));
-        let result = self
-            .env
-            .unless_stalled(pin!(self.run_job(job)), &is_deposed)
-            .await;
+        let run = pin!(self.run_job(job));
+        let KeyScope::Range(range) = job.scope else {
+            return run.await;
+        };
+        let is_deposed = || !self.shards.leads(range);
+        let result = self.env.unless_stalled(run, &is_deposed).await;
         result.unwrap_or_else(|| {
             // Prevents another task from running the job.
             job.fail(&JobError::Outcome(Outcome::Unknown));

@@ -3,6 +3,7 @@
 
 mod deadline;
 pub mod read;
+mod read_batch;
 mod resolver;
 pub mod response_buffer;
 pub mod retry;
@@ -46,8 +47,20 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     }
 
     /// Runs the operations of the current command group, and stores their responses in the response buffer.
-    pub async fn run(
+    pub fn run(
         &self,
+        ops: Vec<Op<'_>>,
+        consistency: Consistency,
+        caller: &Caller<'_>,
+        buffer: &mut ResponseBuffer,
+    ) -> impl Future<Output = ()> {
+        self.run_since(self.env.now_ms(), ops, consistency, caller, buffer)
+    }
+
+    /// As [`Self::run`], for operations whose timeout began at `start_ms`.
+    async fn run_since(
+        &self,
+        start_ms: u64,
         mut ops: Vec<Op<'_>>,
         consistency: Consistency,
         caller: &Caller<'_>,
@@ -59,7 +72,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
         let mut resolver = Resolver {
             proposer: self,
             consistency,
-            start_ms: self.env.now_ms(),
+            start_ms,
         };
         let size = |op: &Op<'_>| op.payload.len() + COMMAND_OVERHEAD_BYTES;
         let bytes: usize = ops.iter().map(size).sum();
@@ -166,16 +179,14 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     /// Waits until the store admits the writes, and reads ahead the records that they need.
     async fn admit_and_prefetch(&self, ops: &mut Vec<Op<'_>>, buffer: &mut ResponseBuffer) {
         let store = &self.env.store;
-        if ops.len() > 1 {
-            // Only reads are prefetched here; the applier prefetches for writes.
-            let reads = ops.iter().filter(|op| op.kind == Kind::Read);
-            store.prefetch_first_keys(reads.filter_map(|op| op.command));
-        }
         let is_write = |op: &&Op<'_>| op.is_write();
         let bytes: usize = ops.iter().filter(is_write).map(|op| op.payload.len()).sum();
         if bytes == 0 {
             return;
         }
+        // These reads may be piggybacked. The applier prefetches only for writes, and the resolver for other reads.
+        let reads = ops.iter().filter(|op| op.kind == Kind::Read);
+        store.prefetch_first_keys(reads.filter_map(|op| op.command));
         // A member with a stalled disk soon stops leading any range, and then has no reason to throttle writes.
         let has_peers = || !self.cluster.is_single_node();
         let admitted = self

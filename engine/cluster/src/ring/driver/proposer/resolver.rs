@@ -43,6 +43,11 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
         buffer: &mut ResponseBuffer,
     ) -> RoundResult<'a> {
         let mut result = RoundResult::default();
+        if ops.len() > 1 {
+            let is_ready = |op: &&Op<'_>| matches!(op.outcome, Some(Outcome::Read { .. }));
+            let reads = ops.iter().filter(is_ready).filter_map(|op| op.command);
+            self.proposer.env.store.prefetch_first_keys(reads);
+        }
         let max_bytes = self.proposer.env.store.max_command_bytes();
         // A retried read may see a newer state, so the later reads of its range are retried too.
         let mut retried: SortedSet<RangeId> = SortedSet::new();
@@ -70,7 +75,7 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
                 Some(Outcome::Read {
                     index: at,
                     behind_ms,
-                }) => match self.try_get(&op, at) {
+                }) => match self.try_read(&op, at) {
                     Some(reply) => Resolution::Respond(Ok(reply)),
                     None => self.read(op, behind_ms.is_none().then_some(at)).await,
                 },
@@ -92,17 +97,14 @@ impl<S: Storage, R: Runtime> Resolver<'_, S, R> {
         result
     }
 
-    /// The fast path for a GET that has its read index. Returns `None` unless it can be served from memory.
+    /// Runs a read that has its read index. Returns `None` unless it can be served from memory.
     #[inline]
-    fn try_get(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
-        let Proposer { env, logs, .. } = self.proposer;
-        let reply = (env.store).try_get(op.range, op.command?, index, || logs.time_of(op.range))?;
-        let is_hit = !matches!(reply, Reply::Null);
-        env.counters.record_reads(is_hit.into(), (!is_hit).into());
-        Some(reply)
+    fn try_read(&self, op: &Op<'_>, index: u64) -> Option<Reply> {
+        self.proposer
+            .read_from_memory(op.range, op.command?, index, self.consistency)
     }
 
-    /// Runs a read that has its read index.
+    /// As [`Self::try_read`], but waits for the disk.
     async fn read<'a>(&self, mut op: Op<'a>, read_index: Option<u64>) -> Resolution<'a> {
         let Proposer { env, shards, .. } = self.proposer;
         let Some(command) = op.command else {

@@ -170,13 +170,16 @@ fn explain_fields_returns_a_map_for_each_key() {
     assert_eq!(cluster.query(0, "GET name"), Reply::fixed("Alex"));
 }
 
-/// Returns the encoded reply to a GET, if the synchronous fast path can serve it.
-fn try_get(cluster: &Cluster, key: &'static str) -> Option<String> {
+fn try_get(cluster: &Cluster, key: &str) -> Option<String> {
+    try_read(cluster, &format!("GET {key}"))
+}
+
+/// Returns the encoded reply to a read, if the synchronous fast path can serve it.
+fn try_read(cluster: &Cluster, line: &str) -> Option<String> {
     let mut out = Vec::new();
     let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
-    let get = Command::Get(key.into());
     let node = cluster.node(0);
-    node.try_execute_sync(&get, Consistency::default(), &mut encoder)
+    node.try_execute_sync(&command(line), Consistency::default(), &mut encoder)
         .then(|| String::from_utf8(out).unwrap())
 }
 
@@ -196,10 +199,25 @@ fn a_single_node_reads_without_a_read_index() {
 }
 
 #[test]
+fn a_single_node_reads_several_ranges_synchronously() {
+    let cluster = single_node_cluster();
+    assert_ne!(range_of_key("a"), range_of_key("b"));
+    cluster.run(0, &["SET a 1", "SET b 2 PX 1000"]);
+    let reply = try_read(&cluster, "MGET a none b");
+    assert_eq!(reply.unwrap(), "*3\r\n$1\r\n1\r\n$-1\r\n$1\r\n2\r\n");
+    assert_eq!(try_read(&cluster, "DEL a b"), None);
+    cluster.set_active_expiry(false);
+    cluster.sleep_ms(1_000);
+    assert_eq!(try_read(&cluster, "MGET a b"), None);
+    assert_eq!(cluster.query(0, "EXISTS a b"), Reply::Int(1));
+}
+
+#[test]
 fn a_replicated_range_has_no_fast_path_for_reads() {
     let cluster = Cluster::new(3, MAJORITY);
     cluster.query(0, "SET k v");
     assert_eq!(try_get(&cluster, "k"), None);
+    assert_eq!(try_read(&cluster, "MGET k other"), None);
 }
 
 #[test]

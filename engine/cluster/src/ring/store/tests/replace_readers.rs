@@ -42,7 +42,11 @@ fn reads_are_rejected_until_snapshot_install_clears_stale_hash_table_entries() {
         store.commands().data_size().range_size(8)
     };
     assert_eq!(read(), None);
-    assert_eq!(store.try_get(8, &get, 60, || NOW_MS), None);
+    assert!(
+        store
+            .try_read(8, &get, 60, || NOW_MS, Paging::Never)
+            .is_none()
+    );
     assert_eq!(measure(), None);
     assert!(target.block_on(store.backup(8)).is_err());
 

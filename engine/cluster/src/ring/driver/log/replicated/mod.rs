@@ -2,6 +2,7 @@
 //! local replica cannot serve it.
 
 mod piggyback;
+mod read_index;
 mod submit;
 pub mod write_pause;
 

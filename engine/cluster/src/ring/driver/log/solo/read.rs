@@ -7,7 +7,7 @@ use super::SoloLog;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::Namespace;
-use trilith_redis::command::{Command, Encoder};
+use trilith_redis::command::{Command, Encoder, Paging};
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> SoloLog<S, R> {
@@ -52,7 +52,10 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
             }
             _ if command.is_write() => return None,
             _ => {
-                let read = env.store.read_cached(command, now_ms());
+                let ranges = range as u16..range as u16 + 1;
+                let read = env
+                    .store
+                    .read_cached(command, ranges, now_ms(), Paging::IfLong);
                 let (reply, reads) = read.filter(|_| is_valid())?;
                 out.reply(&reply);
                 (reads.hits, reads.misses)
@@ -61,5 +64,26 @@ impl<S: Storage, R: Runtime> SoloLog<S, R> {
         state.reads.fetch_add(1, Relaxed);
         env.counters.record_reads(hits, misses);
         Some(())
+    }
+
+    /// As [`Self::read_now`], for a read whose keys are in several ranges. It sees all of them in one state.
+    pub fn read_now_across_ranges(&self, command: &Command, out: &mut Encoder<'_>) -> Option<()> {
+        let env = &self.env;
+        let (mut now_ms, mut epochs) = (env.runtime.wall_ms(), Vec::new());
+        for key in command.keys() {
+            let state = self.owned.atomics_of(env.mode.range_of(key))?;
+            epochs.push((state, state.epoch()?));
+            now_ms = now_ms.max(state.time_ms.load(Relaxed));
+        }
+        let ranges = 0..env.mode.range_count();
+        let (reply, reads) = env
+            .store
+            .read_cached(command, ranges, now_ms, Paging::IfLong)?;
+        let is_valid = env.stop_reason().is_none()
+            && (epochs.iter()).all(|&(state, epoch)| state.epoch() == Some(epoch));
+        is_valid.then(|| {
+            out.reply(&reply);
+            env.counters.record_reads(reads.hits, reads.misses);
+        })
     }
 }

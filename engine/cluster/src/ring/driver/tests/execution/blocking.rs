@@ -64,6 +64,45 @@ fn single_node() -> Cluster {
 }
 
 #[test]
+fn a_pop_skips_the_queues_only_for_an_element_that_nobody_waits_for() {
+    let cluster = single_node();
+    let is_likely_to_pop = |line| {
+        cluster
+            .node(0)
+            .should_try_pop(&command(line), &CommandBatch::default())
+    };
+    cluster.write(&["RPUSH full job", "ZADD ranked 1 job", "XADD events 1 f v"]);
+    assert!(is_likely_to_pop("BLPOP empty full 0") && is_likely_to_pop("BZPOPMIN ranked 0"));
+    for line in [
+        "BLPOP empty 0",
+        "BLPOP ranked 0",
+        "XREAD BLOCK 0 STREAMS events 0",
+    ] {
+        assert!(!is_likely_to_pop(line), "{line}");
+    }
+    let _waiting = cluster.start_blocked_client(0, "BLPOP empty 0");
+    assert!(!is_likely_to_pop("BLPOP empty full 0") && is_likely_to_pop("BLPOP full 0"));
+}
+
+/// A read that is piggybacked on the pop would fail if this node stopped applying, although the pop had taken its element.
+#[test]
+fn a_pop_joins_only_a_batch_of_writes_to_its_range() {
+    let cluster = single_node();
+    cluster.write(&["RPUSH q job"]);
+    for (earlier, may_join) in [
+        ("SET {q}k v", true),
+        ("GET {q}k", false),
+        ("SET other v", false),
+    ] {
+        let batch = CommandBatch::from_iter([command(earlier)]);
+        let joins = cluster
+            .node(0)
+            .should_try_pop(&command("BLPOP q 0"), &batch);
+        assert_eq!(joins, may_join, "{earlier}");
+    }
+}
+
+#[test]
 fn clients_are_served_in_arrival_order() {
     let cluster = single_node();
     let lines = [

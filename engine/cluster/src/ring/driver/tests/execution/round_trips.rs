@@ -50,6 +50,27 @@ fn a_pipeline_takes_one_round() {
 }
 
 #[test]
+fn reads_that_leave_the_fast_path_keep_their_read_index() {
+    let cluster = distant_nodes(Mode::Standalone);
+    run_ok(&cluster, 0, &["SET k v", "HSET h f 1"]);
+    cluster.sleep_ms(200);
+    let read = |index| {
+        // Neither an error nor a reply that depends on the time is served by the fast path.
+        let replies = cluster.run(index, &["GET k", "HGET h f", "TTL k", "GET h", "GET k"]);
+        let expected = [
+            bulk("v"),
+            bulk("1"),
+            Reply::Int(-1),
+            Reply::WRONG_TYPE,
+            bulk("v"),
+        ];
+        assert_eq!(replies, expected);
+        assert_eq!(cluster.range(index, 0).unwrap().reads, 5);
+    };
+    assert_eq!(at_each_role(&cluster, read), [1, 1]);
+}
+
+#[test]
 fn scripts_on_different_ranges_share_their_round_trips() {
     let cluster = distant_nodes(Mode::Cluster);
     let lines = Vec::from_iter((0..20).map(|n| format!("EVAL INCR key{}", n % 10)));
