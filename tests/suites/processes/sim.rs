@@ -146,9 +146,11 @@ fn w3_writes_are_unavailable_while_a_replica_is_down() {
         simulate(&[&setting[..], &fault[..]].concat()).remove(0)
     };
     let (balanced, safest) = (with_outage("2", "2"), with_outage("3", "1"));
-    let acknowledged = |report: &Value| count(report, "acknowledged");
+    // Reads continue during the outage, so only writes are compared.
+    let popped = |report: &Value| count(report, "popped");
+    let rejected = |report: &Value| count(&report["transactions"], "rejected");
     assert!(
-        3 * acknowledged(&safest) < 2 * acknowledged(&balanced),
+        2 * popped(&safest) < popped(&balanced) && 10 * rejected(&balanced) < rejected(&safest),
         "{safest:#} {balanced:#}"
     );
     for report in [balanced, safest] {
