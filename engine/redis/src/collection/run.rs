@@ -432,11 +432,15 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// Whether two keys are equal. Keys in a run usually differ in their last byte, so checking it first avoids a `memcmp`
-/// call.
+/// Whether two keys are equal. Keys in a run usually differ near their end, so checking that first avoids a `memcmp` call.
+/// The last byte alone would not do: it is equal in a tenth of all numbered keys.
 #[inline]
 pub(super) fn keys_equal(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.last() == b.last() && a == b
+    a.len() == b.len()
+        && match (a.last_chunk::<8>(), b.last_chunk::<8>()) {
+            (Some(a_end), Some(b_end)) => a_end == b_end && a == b,
+            _ => prefix(a) == prefix(b),
+        }
 }
 
 /// Compares two keys bytewise. Tree keys usually differ in their first eight bytes (a score or a time), so those come
@@ -449,7 +453,7 @@ pub(super) fn compare_keys(a: &[u8], b: &[u8]) -> std::cmp::Ordering {
 /// The first eight bytes as a big-endian number, padded with zeroes. There is no loop, because separators are short and
 /// vary in length, which would cause branch mispredictions.
 #[inline(always)]
-fn prefix(key: &[u8]) -> u64 {
+pub(super) fn prefix(key: &[u8]) -> u64 {
     if let Some(first) = key.first_chunk() {
         return u64::from_be_bytes(*first);
     }
@@ -477,6 +481,17 @@ mod tests {
             b in prop::collection::vec(0_u8..2, 0..11),
         ) {
             prop_assert_eq!(compare_keys(&a, &b), a.cmp(&b));
+        }
+
+        #[test]
+        fn keys_that_differ_in_any_byte_are_not_equal(key in prop::collection::vec(any::<u8>(), 0..20)) {
+            prop_assert!(keys_equal(&key, &key));
+            prop_assert!(!keys_equal(&key, &[&key[..], &[0]].concat()));
+            for index in 0..key.len() {
+                let mut other = key.clone();
+                other[index] ^= 1;
+                prop_assert!(!keys_equal(&key, &other));
+            }
         }
     }
 }

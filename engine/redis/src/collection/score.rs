@@ -1,6 +1,7 @@
 //! An order-preserving byte encoding of sorted set scores.
 
 use super::Corrupt;
+use super::run::prefix;
 
 const SIGN: u64 = 1 << 63;
 
@@ -17,10 +18,9 @@ impl Score {
 
     /// Decodes the full or the [short](Self::short) form.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Corrupt> {
-        let mut score = Self([0; 8]);
-        let prefix = score.0.get_mut(..bytes.len()).ok_or(Corrupt)?;
-        prefix.copy_from_slice(bytes);
-        (!score.get().is_nan()).then_some(score).ok_or(Corrupt)
+        let score = Self(prefix(bytes).to_be_bytes());
+        let is_valid = bytes.len() <= size_of::<Self>() && !score.get().is_nan();
+        is_valid.then_some(score).ok_or(Corrupt)
     }
 
     pub(super) fn get(self) -> f64 {

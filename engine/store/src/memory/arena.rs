@@ -285,7 +285,7 @@ impl Arena {
         self.words.get(addr.index()..addr.index() + words)
     }
 
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn has_key(&self, addr: Addr, header: Header, key: &[u8]) -> bool {
         if header.key_len() != key.len() {
             return false;

@@ -60,11 +60,6 @@ impl Overflow {
         Self(u16::from_le_bytes([count, max_distance]))
     }
 
-    #[inline]
-    pub(super) fn is_none(self) -> bool {
-        self.0 == 0
-    }
-
     /// Returns the number of buckets to search after the home bucket; `None` for all.
     #[inline]
     pub(super) fn max_distance(self) -> Option<usize> {
@@ -239,7 +234,7 @@ mod tests {
         assert_eq!((overflow.parts().0, overflow.max_distance()), (2, Some(3)));
         let overflow = overflow.decremented();
         assert_eq!((overflow.parts().0, overflow.max_distance()), (1, Some(3)));
-        assert!(overflow.decremented().is_none());
+        assert_eq!(overflow.decremented(), Overflow(0));
         assert_eq!(overflow.incremented(1 << 20).max_distance(), None);
     }
 

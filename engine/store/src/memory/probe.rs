@@ -89,29 +89,15 @@ impl Memory {
     /// Looks up a key for a reader whose snapshot is `max_seq`, and appends the value to `value`.
     #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub fn probe(&self, hash: u64, key: &[u8], max_seq: u64, value: &mut impl ValueSink) -> Probe {
-        let start = value.len();
-        match self.try_probe(hash, key, max_seq, value) {
-            Some(probe) => probe,
-            None => self.retry_probe(hash, key, max_seq, value, start),
-        }
-    }
-
-    #[cold]
-    fn retry_probe(
-        &self,
-        hash: u64,
-        key: &[u8],
-        max_seq: u64,
-        value: &mut impl ValueSink,
-        start: usize,
-    ) -> Probe {
-        let mut backoff = Backoff::default();
+        // No rare case is a function of its own. Its result would be returned through memory, and then so would that of
+        // the common case, in stores that the CPU cannot forward to the wider loads that follow.
+        let (start, mut backoff) = (value.len(), Backoff::default());
         loop {
-            backoff.wait();
-            value.truncate(start);
             if let Some(probe) = self.try_probe(hash, key, max_seq, value) {
                 return probe;
             }
+            backoff.wait();
+            value.truncate(start);
         }
     }
 
@@ -135,43 +121,23 @@ impl Memory {
             key,
             max_seq,
         };
-        let found = match self.search_bucket(home, &target, value) {
-            BucketSearch::Absent if !home.overflow().is_none() => {
-                self.search_overflow(index, &target, value)
+        let (mut bucket, mut distance) = (home, 0);
+        let probe = loop {
+            match self.search_bucket(bucket, &target, value) {
+                BucketSearch::Found(probe) => break probe,
+                BucketSearch::Torn => return None,
+                BucketSearch::Absent => distance += 1,
             }
-            result => result,
-        };
-        let probe = match found {
-            BucketSearch::Found(probe) => probe,
-            BucketSearch::Absent => {
+            if distance > self.table.probe_distance(home.overflow()) {
                 fence(Ordering::Acquire);
-                match self.is_spilling() {
+                break match self.is_spilling() {
                     true => Probe::Newer,
                     false => Probe::Missing,
-                }
+                };
             }
-            BucketSearch::Torn => return None,
+            bucket = self.table.bucket(self.table.index_after(index, distance));
         };
         (home.version(Ordering::Relaxed) == version).then_some(probe)
-    }
-
-    /// Searches the buckets after the home bucket. Rarely needed: most keys are in their home bucket.
-    #[inline(never)]
-    fn search_overflow(
-        &self,
-        index: usize,
-        target: &ProbeTarget<'_>,
-        value: &mut impl ValueSink,
-    ) -> BucketSearch {
-        let overflow = self.table.bucket(index).overflow();
-        for distance in 1..=self.table.probe_distance(overflow) {
-            let bucket = self.table.bucket(self.table.index_after(index, distance));
-            match self.search_bucket(bucket, target, value) {
-                BucketSearch::Absent => (),
-                result => return result,
-            }
-        }
-        BucketSearch::Absent
     }
 
     /// Searches one bucket. Any result other than `Absent` is preceded by an acquire fence.
