@@ -1,4 +1,5 @@
-//! The training run of a profile-guided build (`packaging/build`): every workload in every kind of deployment.
+//! The training run of a profile-guided build (`packaging/build`): every workload in every kind of deployment, and every
+//! common command on one node.
 //!
 //! Servers are shut down, not killed, because an instrumented program writes its profile when it exits.
 
@@ -7,6 +8,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::commands::cases::{DataSet, data_sets};
 use crate::deployment::Deployment;
 use crate::load::WorkloadClients;
 use crate::load::catalog::{GET_FIRST_KEY, GET_FIRST_SCORE, LEADERBOARD, SET_PIPELINED, WORKLOADS};
@@ -17,6 +19,8 @@ use crate::progress::Progress;
 
 const KEYS: u64 = 100_000;
 const WORKLOAD_TIME: Duration = Duration::from_secs(2);
+/// Long enough for the compiler to treat a command as hot, and short enough for the workloads to outweigh it.
+const CASE_TIME: Duration = Duration::from_millis(400);
 
 /// The name, topology and memory budget in MiB of each deployment.
 const DEPLOYMENTS: [(&str, Topology, Option<u64>); 5] = [
@@ -29,7 +33,7 @@ const DEPLOYMENTS: [(&str, Topology, Option<u64>); 5] = [
 
 pub fn run() -> io::Result<BenchOutput> {
     let program = Program::trilith()?;
-    let progress = Progress::new(DEPLOYMENTS.len() + 1);
+    let progress = Progress::new(DEPLOYMENTS.len() + 2);
     let mut commands = 0;
     let setup = |topology, memory_mib| Setup {
         appendfsync: Appendfsync::Everysec,
@@ -41,6 +45,11 @@ pub fn run() -> io::Result<BenchOutput> {
         commands += run_workloads(&program, setup(topology, memory_mib))?;
         progress.advance();
     }
+    progress.set_message("every command");
+    for set in data_sets() {
+        commands += run_cases(&program, setup(Topology::Single, None), &set)?;
+    }
+    progress.advance();
     progress.set_message("recovery");
     for (workload, probe) in [
         (SET_PIPELINED, GET_FIRST_KEY),
@@ -70,6 +79,20 @@ fn run_workloads(program: &Program, setup: Setup) -> io::Result<u64> {
         let clients = WorkloadClients::prepare(&server.addresses, workload, KEYS);
         let stats = clients.and_then(|mut clients| clients.run(WORKLOAD_TIME));
         commands += stats.map_err(failed)?.commands;
+    }
+    server.shut_down()?;
+    Ok(commands)
+}
+
+/// Runs the cases of one data set, and returns the number of commands.
+fn run_cases(program: &Program, setup: Setup, set: &DataSet) -> io::Result<u64> {
+    let server = Deployment::start(program, setup)?;
+    let (mut clients, mut commands) = (set.write(&server, KEYS)?, 0);
+    for case in &set.cases {
+        let failed =
+            |error| io::Error::other(format!("{} on {} failed: {error}", case.name(), set.name));
+        clients.set_iteration(&case.commands, case.repetitions())?;
+        commands += clients.run(CASE_TIME).map_err(failed)?.commands;
     }
     server.shut_down()?;
     Ok(commands)

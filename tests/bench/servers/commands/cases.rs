@@ -1,5 +1,16 @@
 //! The data sets and cases in `cases.txt`.
 
+use std::io;
+
+use trilith_tests::{Client, Reply};
+
+use crate::deployment::Deployment;
+use crate::load::WorkloadClients;
+use crate::load::catalog::{RATE_LIMIT_SCRIPT, SET_PIPELINED, Workload};
+
+/// Commands per round trip. With a pipeline, the command's own cost outweighs that of the system calls.
+const PIPELINE: usize = 16;
+
 /// Keys of one shape, and the cases that run on them in order.
 #[derive(Default)]
 pub struct DataSet {
@@ -13,6 +24,25 @@ pub struct DataSet {
     pub cases: Vec<Case>,
 }
 
+impl DataSet {
+    /// Writes the data set to an empty server, and returns the clients that run its cases.
+    pub fn write(&self, server: &Deployment, keys: u64) -> io::Result<WorkloadClients> {
+        for command in &self.setup {
+            let args = Vec::from_iter(command.split(' '));
+            if let Reply::Error(error) = Client::connect(server.addresses[0])?.call(&args)? {
+                return Err(io::Error::other(format!("{command}: {error}")));
+            }
+        }
+        let workload = Workload {
+            script: Some(RATE_LIMIT_SCRIPT),
+            fill: self.fill,
+            keys_per_item: self.keys_per_item,
+            ..SET_PIPELINED
+        };
+        WorkloadClients::prepare(&server.addresses, &workload, keys)
+    }
+}
+
 /// A command, or a few commands that undo each other.
 pub struct Case {
     pub commands: Vec<&'static str>,
@@ -20,9 +50,12 @@ pub struct Case {
 }
 
 impl Case {
-    /// Whether a command may block, so that clients would not pipeline others behind it.
-    pub fn may_block(&self) -> bool {
-        (self.commands.iter()).any(|command| command.starts_with("BRPOP"))
+    /// How often the case repeats in one round trip. Clients pipeline nothing behind a command that may block.
+    pub fn repetitions(&self) -> usize {
+        match (self.commands.iter()).any(|command| command.starts_with("BRPOP")) {
+            true => 1,
+            false => PIPELINE / self.commands.len(),
+        }
     }
 
     /// The names of the commands.

@@ -3,17 +3,15 @@
 //! The workloads show what applications get. This benchmark finds the commands that they do not cover, and ranks them so
 //! that the next one to profile is on top. Servers take turns, as in [`crate::workloads`].
 
-mod cases;
+pub mod cases;
 mod report;
 
 use std::io;
 use std::time::Duration;
 
 use clap::value_parser;
-use trilith_tests::{Client, Reply};
 
 use crate::deployment::Deployment;
-use crate::load::catalog::{RATE_LIMIT_SCRIPT, SET_PIPELINED, Workload};
 use crate::load::{MAX_ITEMS, WorkloadClients};
 use crate::metrics::BenchOutput;
 use crate::programs::{ComparisonArgs, Program, Setup, Topology};
@@ -21,9 +19,6 @@ use crate::progress::Progress;
 use crate::turn::{Turn, Turns};
 use cases::{Case, DataSet};
 use report::{Report, Row};
-
-/// Commands per round trip. With a pipeline, the command's own cost outweighs that of the system calls.
-const PIPELINE: usize = 16;
 
 /// Options of the `commands` benchmark.
 #[derive(clap::Args)]
@@ -116,19 +111,7 @@ fn start(
     options: &Options,
 ) -> io::Result<(WorkloadClients, Deployment)> {
     let server = Deployment::start(program, options.setup())?;
-    for command in &set.setup {
-        let args = Vec::from_iter(command.split(' '));
-        if let Reply::Error(error) = Client::connect(server.addresses[0])?.call(&args)? {
-            return Err(io::Error::other(format!("{command}: {error}")));
-        }
-    }
-    let workload = Workload {
-        script: Some(RATE_LIMIT_SCRIPT),
-        fill: set.fill,
-        keys_per_item: set.keys_per_item,
-        ..SET_PIPELINED
-    };
-    let clients = WorkloadClients::prepare(&server.addresses, &workload, options.keys)?;
+    let clients = set.write(&server, options.keys)?;
     server.await_idle()?;
     Ok((clients, server))
 }
@@ -142,11 +125,7 @@ fn measure(
 ) -> io::Result<Turns> {
     Turns::take(programs, options.rounds, |index| {
         let (clients, server) = &mut servers[index];
-        let steps = match case.may_block() {
-            true => 1,
-            false => PIPELINE / case.commands.len(),
-        };
-        clients.set_iteration(&case.commands, steps)?;
+        clients.set_iteration(&case.commands, case.repetitions())?;
         Turn::run(
             clients,
             server,
