@@ -78,7 +78,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             RangeLog::Solo(_) => None,
             RangeLog::Replicated(_) => self.lock_queue(batch.first()).await,
         };
-        let exclusive = log.exclusive(ranges).await?;
+        // A slow job can read without pausing writes.
+        let spare_all = |error: &JobError| self.spare_reads(batch, error, |_| Some(0));
+        let exclusive = log.exclusive(ranges).await.inspect_err(spare_all)?;
         let (now, time_ms) = (&exclusive.point, exclusive.point.time_ms);
         for job in batch.0 {
             // Skip a job past its deadline: the forwarding node has already retried it, or reported the failure.
@@ -107,7 +109,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
             true => batch.consistency().strong(),
             false => batch.consistency(),
         };
-        (exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX))).await?;
+        let commit = exclusive.commit(effects, consistency, deadline_ms.unwrap_or(u64::MAX));
+        let first_read = |job: usize| output.progress[job].first_read();
+        (commit.await).inspect_err(|error| self.spare_reads(batch, error, first_read))?;
         if log.is_solo() {
             // The effects are applied, so the replies remain valid even if logging the expiry fails.
             self.logs
@@ -115,6 +119,28 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 .await;
         }
         Ok(output.progress)
+    }
+
+    /// Keeps commands that only read from failing with the rejected writes of their batch, which they may have seen. In each
+    /// job, the command at `first_read` runs again by itself.
+    fn spare_reads(
+        &self,
+        batch: JobBatch<'_>,
+        error: &JobError,
+        first_read: impl Fn(usize) -> Option<usize>,
+    ) {
+        let rejection = match error {
+            JobError::Reply(reply) => Some(reply.clone()),
+            JobError::Outcome(outcome) => self.proposer.final_rejection(outcome),
+        };
+        let Some(rejection) = rejection.filter(|_| !batch.first().is_slow) else {
+            return;
+        };
+        for (index, job) in batch.0.iter().enumerate() {
+            if let Some(count) = first_read(index) {
+                job.reject_prefix(count, &rejection);
+            }
+        }
     }
 
     fn deadline_ms(&self, job: &Job, range: RangeId) -> u64 {

@@ -73,6 +73,8 @@ pub struct Progress {
     pub is_slow: bool,
     /// Whether any of the commands wrote.
     pub has_written: bool,
+    /// The number of commands before the first one that wrote nothing.
+    pub leading_writes: usize,
 }
 
 /// The state that a long-running job keeps across reruns.
@@ -157,6 +159,14 @@ impl Job {
         });
     }
 
+    /// Rejects the job's first `count` commands, and gives the next one a run of its own, unless the job has a result.
+    pub fn reject_prefix(&self, count: usize, rejection: &Reply) {
+        self.result.lock().get_or_insert(Ok(Progress {
+            is_slow: true,
+            ..Progress::repeat(rejection.clone(), count)
+        }));
+    }
+
     /// Encodes the job's result for the node that forwarded it.
     pub fn encode_result(&self, node: NodeId, progress: &Progress) -> Bytes {
         let completed = self.commands.iter().take(progress.replies.len());
@@ -221,6 +231,11 @@ pub fn is_plain_read(command: &Command) -> bool {
 }
 
 impl Progress {
+    /// The index of the first command that has run and wrote nothing.
+    pub fn first_read(&self) -> Option<usize> {
+        (self.leading_writes < self.replies.len()).then_some(self.leading_writes)
+    }
+
     /// Returns progress in which `count` commands all get the same reply.
     pub fn repeat(reply: Reply, count: usize) -> Self {
         Self {

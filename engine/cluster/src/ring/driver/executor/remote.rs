@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 return Ok(Progress {
                     replies,
                     is_slow,
-                    has_written: false,
+                    ..Progress::default()
                 });
             }
         }

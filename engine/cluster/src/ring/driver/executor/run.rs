@@ -205,6 +205,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     progress.replies.push(Reply::NullArray);
                     continue;
                 }
+                let (index, write_count) = (progress.replies.len(), calls.write_count());
                 // A read set cannot cover a scan, so a speculative run that scans only fills the scan cache.
                 let result = match calls.run(command) {
                     Ok(_) if is_speculative && calls.has_scanned_keyspace() => Err(Interrupt::Slow),
@@ -216,6 +217,9 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                     Err(Interrupt::Abort(abort)) if may_abort => return Err(abort),
                     Err(Interrupt::Abort(_) | Interrupt::Slow) => progress.is_slow = true,
                 }
+                let is_leading_write =
+                    index == progress.leading_writes && calls.write_count() > write_count;
+                progress.leading_writes += usize::from(is_leading_write);
             }
             progress.has_written = calls.write_count() > writes_before;
             output.progress.push(progress);

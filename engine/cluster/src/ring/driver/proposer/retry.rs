@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> Proposer<S, R> {
     }
 
     /// Returns the error reply for a rejection that is not retryable.
-    pub(super) fn final_rejection(&self, outcome: &Outcome) -> Option<Reply> {
+    pub fn final_rejection(&self, outcome: &Outcome) -> Option<Reply> {
         match outcome {
             Outcome::Rejected(Rejection::Invalid(InvalidRequest::TooManyReplicas)) => {
                 Some(TOO_MANY_REPLICAS)

@@ -222,6 +222,27 @@ fn reads_continue_when_all_disks_are_full() {
 }
 
 #[test]
+fn scripts_that_only_read_do_not_fail_with_the_writes_of_their_batch() {
+    let single_node = Cluster::single_node(MAJORITY, 1);
+    let replicated = Cluster::in_mode(Mode::Standalone, 3, MAJORITY);
+    for (cluster, nodes) in [(single_node, 1), (replicated, 3)] {
+        assert_eq!(cluster.query(0, "SET k 1"), Reply::OK);
+        (0..nodes).for_each(|index| cluster.fill_disk(index));
+        (0..nodes).for_each(|index| cluster.await_full(index, index));
+        let (read, write) = ("EVAL GET k", "EVAL INCR k");
+        let lines = [read, write, write, read, "GET k", read, write];
+        for via in 0..nodes {
+            let replies = cluster.run_pipeline(via, &lines);
+            assert_eq!(replies.len(), lines.len());
+            for (line, reply) in lines.into_iter().zip(replies) {
+                let expected = if line == write { "-READONLY" } else { "$1" };
+                assert!(reply.starts_with(expected), "{line} at {via}: {reply}");
+            }
+        }
+    }
+}
+
+#[test]
 fn writes_are_rejected_when_two_of_three_disks_are_full() {
     let cluster = Cluster::new(3, MAJORITY);
     write_all(&cluster, 0, "a");
