@@ -1,7 +1,7 @@
 //! Errors as JavaScript objects.
 
 use js_sys::Reflect;
-use trilith::{Error, ErrorKind};
+use trilith_store::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
 use crate::storage::operation;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use trilith::{Error, ErrorKind, MemoryStorage, Options, Result, Sync};
+use trilith_store::{Error, ErrorKind, MemoryStorage, Options, Result, Sync};
 use wasm_bindgen::prelude::*;
 
 use crate::host::property;

@@ -1,12 +1,11 @@
 //! The CONFIG command.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use futures_lite::future::zip;
 use trilith_redis::command::{Reply, pattern, subcommand};
 use trilith_session::Precheck;
 use trilith_session::access::{Identity, UserEdit};
+use trilith_store::sorted::SortedSet;
 use trilith_store::sorted::sort_cold;
 
 use crate::archive::{self, ArchiveCommand, SavePoints};
@@ -115,7 +114,7 @@ fn parse_changes<'a, H: Host>(
     let (pairs, []) = args.as_chunks() else {
         return Err(Reply::SYNTAX);
     };
-    let (mut changes, mut seen) = (Changes::default(), BTreeSet::new());
+    let (mut changes, mut seen) = (Changes::default(), SortedSet::new());
     for [name, _] in pairs {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
         if !seen.insert(name.clone()) {

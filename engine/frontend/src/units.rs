@@ -125,7 +125,7 @@ fn split(text: &str) -> (&str, &str) {
 }
 
 fn find_unit(text: &str, units: &[Unit]) -> Option<u128> {
-    let text = text.to_lowercase();
+    let text = text.to_ascii_lowercase();
     let mut units = units.iter();
     let (_, unit) = units.find(|(names, _)| names.contains(&text.as_str()))?;
     Some(*unit)

@@ -1,6 +1,5 @@
 //! The state that all clients of a server share, and the interface to its host.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use crate::pubsub::{Channels, EventClasses};
 use crate::{Precheck, Prechecks, TrackedKeys};
 
 /// Clocks and randomness. Ordinary commands do not use them.
-pub trait Host: fmt::Debug + Send + Sync {
+pub trait Host: Send + Sync {
     /// The time since an arbitrary fixed point; never decreases.
     fn monotonic(&self) -> Duration;
 
@@ -25,6 +24,8 @@ pub trait Host: fmt::Debug + Send + Sync {
     /// Fills `bytes` with cryptographically secure random data. Returns false if none is available.
     fn fill_random(&self, bytes: &mut [u8]) -> bool;
 }
+
+trilith_store::opaque_debug!(Host);
 
 /// Settings that can change at run time.
 #[derive(Clone, Copy, Debug)]

@@ -57,3 +57,19 @@ pub use storage::{
     Contents, Durability, FaultyStorage, MaybeSend, MaybeSync, MemoryStorage, Object, Reader,
     Storage, Writer,
 };
+
+/// Implements `Debug` for the objects of a trait, without printing their contents.
+///
+/// As a supertrait, `Debug` would be in the vtable, and the linker would keep the implementations of all types that the
+/// object contains. That costs the WebAssembly modules kilobytes.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! opaque_debug {
+    ($name:ident) => {
+        impl std::fmt::Debug for dyn $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str(stringify!($name))
+            }
+        }
+    };
+}

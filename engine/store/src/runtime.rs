@@ -75,6 +75,18 @@ pub trait Runtime: Clone + MaybeSend + MaybeSync + 'static {
     /// Returns a future that completes after `time`.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + MaybeSend;
 
+    /// Returns a future that completes when the timeout of a client's blocking command ends, `time` after `start` on the
+    /// monotonic clock.
+    ///
+    /// Only server nodes call this. A runtime for tests can end these timeouts early without affecting the node's own.
+    fn client_timeout(
+        &self,
+        start: Duration,
+        time: Duration,
+    ) -> impl Future<Output = ()> + MaybeSend {
+        self.sleep((start + time).saturating_sub(self.monotonic()))
+    }
+
     /// Yields, so that other work can run. Long-running tasks call this periodically.
     ///
     /// It may complete immediately if the task has its own thread. In a browser it should yield to the event loop.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use js_sys::{Array, Function, Object, Promise, Reflect};
-use trilith::{Error, ErrorKind, Result};
+use trilith_store::{Error, ErrorKind, Result};
 use wasm_bindgen::prelude::*;
 
 use super::runtime::Sleep;

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use trilith::{Runtime, Work};
+use trilith_store::{Runtime, Work};
 use wasm_bindgen::prelude::*;
 
 use super::{Receiver, Sender, channel, global};
@@ -52,7 +52,7 @@ thread_local! {
     static RANDOM_BYTES: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The runtime of a page, a worker or Node. See [`trilith::Runtime`].
+/// The runtime of a page, a worker or Node. See [`trilith_store::Runtime`].
 ///
 /// Single-threaded: all tasks share the event loop, and yield to it in [`breathe`](Runtime::breathe). Timers do not keep
 /// Node from exiting, but in-flight calls do ([`KeepAlive`](super::KeepAlive)).
@@ -105,6 +105,14 @@ pub(crate) struct Sleep {
 
 impl Sleep {
     pub(crate) fn new(time: Duration) -> Self {
+        Self::with_timer(time, set_timeout)
+    }
+
+    /// Sleeps by a function like `setTimeout`, whose timers `clearTimeout` cancels.
+    pub(crate) fn with_timer(
+        time: Duration,
+        set_timeout: impl Fn(&JsValue, f64) -> JsValue,
+    ) -> Self {
         let (done, sender) = channel();
         let callback = Closure::<dyn FnMut()>::new(move || sender.set(()));
         // Clamped to the maximum timer delay, about 24 days.

@@ -6,12 +6,12 @@ use std::ops::Deref;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use trilith::{Runtime as _, Sync};
 use trilith_cluster::ring::driver::Driver;
 use trilith_frontend::info::{InfoFields, Process};
 use trilith_frontend::{Host, Platform, Shared};
 use trilith_redis::command::{Reply, SessionCommand, Task};
 use trilith_session::clients::Origin;
+use trilith_store::{Runtime as _, Sync};
 
 use super::pipe::PipeStream;
 use super::runtime::{ServerRuntime, run_now};

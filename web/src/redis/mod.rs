@@ -60,6 +60,12 @@ impl Server {
         self.shared.extension.port.set(port);
     }
 
+    /// Returns the number of clients that wait in a blocking command.
+    #[wasm_bindgen(js_name = countBlockedClients)]
+    pub fn count_blocked_clients(&self) -> usize {
+        self.shared.hub.clients.blocked_count() as usize
+    }
+
     /// Replaces the password of the default user.
     #[wasm_bindgen(js_name = setPassword, unchecked_return_type = "Promise<void>")]
     pub fn set_password(&self, password: String) -> Promise {
@@ -124,6 +130,12 @@ impl Server {
             failure.map_or(closed, Err).map_err(|error| to_js(&error))?;
             Ok(JsValue::UNDEFINED)
         })
+    }
+
+    /// Whether `stop`, SHUTDOWN or a failure has begun to close the server.
+    #[wasm_bindgen(js_name = isStopping)]
+    pub fn is_stopping(&self) -> bool {
+        self.shared.is_shutdown_requested()
     }
 
     /// Makes `run` close the server.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use trilith::{Error, ErrorKind, Result, Runtime as _};
 use trilith_cluster::ring::driver::{Driver, DriverOptions, NoPeers, OpenedStore, StartMode};
 use trilith_cluster::ring::{Mode, Quorum};
 use trilith_frontend::access::adopt_users;
@@ -10,6 +9,7 @@ use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live_settings::{LiveSettings, OutputLimits, Setting};
 use trilith_frontend::{Shared, lifecycle};
 use trilith_session::access::{UsersStatus, default_user_rules};
+use trilith_store::{Error, ErrorKind, Result, Runtime as _};
 use wasm_bindgen::JsValue;
 
 use super::host::{Extension, WebHost};
@@ -48,7 +48,7 @@ pub(super) async fn open(name: String, js: &JsValue) -> Result<(WebHost, Arc<Sha
     Ok((host, shared))
 }
 
-fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
+fn new_shared(name: String, options: &trilith_store::Options) -> Shared<WebHost> {
     let value = |setting| match setting {
         Setting::MaxMemory => options.memory_bytes as i64,
         _ => setting.default_value(),

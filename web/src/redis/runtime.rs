@@ -5,9 +5,18 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use trilith::{Runtime, Work};
+use trilith_store::{Runtime, Work};
+use wasm_bindgen::prelude::*;
 
 use crate::WebRuntime;
+use crate::host::runtime::Sleep;
+
+#[wasm_bindgen]
+extern "C" {
+    /// Provided by `ts/redis/clock.ts`.
+    #[wasm_bindgen(js_name = setClientTimeout)]
+    fn set_client_timeout(callback: &JsValue, ms: f64) -> JsValue;
+}
 
 thread_local! {
     static MAY_YIELD: Cell<bool> = const { Cell::new(true) };
@@ -42,6 +51,11 @@ impl Runtime for ServerRuntime {
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> {
         WebRuntime.sleep(time)
+    }
+
+    /// A test's fake clock also ends this timeout. It needs the whole duration, and a single node arms it without delay.
+    fn client_timeout(&self, _start: Duration, time: Duration) -> impl Future<Output = ()> {
+        Sleep::with_timer(time, set_client_timeout)
     }
 
     async fn breathe(&self) {

@@ -118,13 +118,13 @@ mod replies;
 use bytes::Bytes;
 use js_sys::{Array, Float64Array, Reflect, Uint8Array};
 use serde::{Deserialize, Serialize};
-use trilith::{Error, ErrorKind};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_sim::live::{
     Action, COLUMNS, Load, Pattern, Ring as Inner, RingOptions, kinds, message_kinds,
 };
 use trilith_sim::parse_sync_policy;
+use trilith_store::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
 /// A simulated cluster. See the [module](self).

@@ -10,8 +10,8 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use trilith::storage::{MemoryReader, MemoryWriter};
-use trilith::{
+use trilith_store::storage::{MemoryReader, MemoryWriter};
+use trilith_store::{
     Contents, Durability, Error, ErrorKind, MemoryStorage, Object, Reader, Result, Storage, Writer,
 };
 
@@ -19,7 +19,7 @@ pub use files::{FileHost, HostFiles};
 pub use indexed_db::IndexedDb;
 pub(crate) use indexed_db::operation;
 
-/// The [`trilith::Storage`] of a JavaScript host. Clones share the same state.
+/// The [`trilith_store::Storage`] of a JavaScript host. Clones share the same state.
 #[derive(Clone)]
 pub enum WebStorage {
     /// In memory; lost when the instance ends.

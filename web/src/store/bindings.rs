@@ -2,8 +2,8 @@
 
 use std::cell::RefCell;
 
-use trilith::{Db, Range, Result, Runtime as _};
 use trilith_store::db::BatchesOnly;
+use trilith_store::{Db, Range, Result, Runtime as _};
 use wasm_bindgen::prelude::*;
 
 use super::call::{CallResult, bytes, value_or_promise};
@@ -29,7 +29,7 @@ const MAX_SCRATCH_BYTES: usize = 64 << 10;
 /// The number of keys that `count` scans between yields to the event loop.
 const KEYS_PER_YIELD: u64 = 10_000;
 
-fn to_js_error(error: trilith::Error) -> JsValue {
+fn to_js_error(error: trilith_store::Error) -> JsValue {
     error::to_js(&error)
 }
 
@@ -353,7 +353,7 @@ impl Store {
 
 /// A point-in-time view of a store. Pins memory and files until it is freed.
 #[wasm_bindgen]
-pub struct Snapshot(trilith::Snapshot<WebStorage, WebRuntime, BatchesOnly>);
+pub struct Snapshot(trilith_store::Snapshot<WebStorage, WebRuntime, BatchesOnly>);
 
 #[wasm_bindgen]
 impl Snapshot {

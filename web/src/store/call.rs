@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use js_sys::Uint8Array;
-use trilith::Result;
+use trilith_store::Result;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
 

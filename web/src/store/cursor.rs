@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use trilith::{Error, ErrorKind, Result, Scan};
 use trilith_store::db::BatchesOnly;
+use trilith_store::{Error, ErrorKind, Result, Scan};
 use wasm_bindgen::prelude::*;
 
 use super::call::{CallResult, bytes, value_or_promise};

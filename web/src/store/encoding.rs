@@ -1,6 +1,6 @@
 //! The flat arrays in which batches of operations, keys and values cross the WebAssembly boundary: see INTERFACE.md.
 
-use trilith::{Batch, Error, ErrorKind, Result};
+use trilith_store::{Batch, Error, ErrorKind, Result};
 
 /// The sentinel length of a missing value.
 pub(crate) const NONE: u32 = u32::MAX;

@@ -1,4 +1,4 @@
-//! The store's JavaScript bindings: one class over [`trilith::Db`], with its cursors.
+//! The store's JavaScript bindings: one class over [`trilith_store::Db`], with its cursors.
 //!
 //! They underlie the package's TypeScript, and are not meant for direct use. Keys and values are bytes, batches of them
 //! cross the boundary in one flat array (INTERFACE.md), and a call returns synchronously if it can be served from memory.
@@ -24,4 +24,4 @@ mod transfer;
 
 /// The engine's store on this host.
 #[cfg(target_arch = "wasm32")]
-type WebDb = trilith::Db<crate::WebStorage, crate::WebRuntime>;
+type WebDb = trilith_store::Db<crate::WebStorage, crate::WebRuntime>;

@@ -1,8 +1,8 @@
 //! Statistics and reports of a store as JavaScript objects.
 
 use js_sys::{Array, Object, Reflect};
-use trilith::{Explanation, Stats};
 use trilith_store::db::{Access, Step, VerifyReport};
+use trilith_store::{Explanation, Stats};
 use wasm_bindgen::prelude::*;
 
 use crate::error;

@@ -3,12 +3,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use trilith::{
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Item, KeyCounts, Reader};
+use trilith_store::db::BatchesOnly;
+use trilith_store::{
     Batch, Error, ErrorKind, MemoryStorage, Object, Range, Result, Runtime as _, Scan,
     Storage as _, Writer as _,
 };
-use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Item, KeyCounts, Reader};
-use trilith_store::db::BatchesOnly;
 use wasm_bindgen::prelude::*;
 
 use super::WebDb;

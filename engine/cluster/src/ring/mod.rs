@@ -3,6 +3,7 @@
 //! The protocol does no I/O and has no clock or randomness of its own: each step takes an input and returns effects, which
 //! a driver executes. The same code therefore runs over sockets, in a browser and in the simulator. Its correctness rules
 //! are numbered in docs/internals/ring.md; comments cite them as "rule 3".
+#![cfg_attr(not(feature = "peers"), allow(dead_code, unused_imports))]
 
 pub mod driver;
 pub mod effect;
@@ -26,3 +27,7 @@ pub use trilith_redis::Mode;
 pub use ids::{Index, LogId, META, NodeId, RangeId, RequestId, Term};
 pub use quorum::{MAX_REPLICAS, Quorum, Tolerance};
 pub use store::{ManifestNodes, RangeStore};
+
+/// Whether this build can talk to other nodes. If not, the linker drops the code behind tests of this constant. That does
+/// not work for an `.await`, which needs `#[cfg]`.
+const HAS_PEERS: bool = cfg!(feature = "peers");

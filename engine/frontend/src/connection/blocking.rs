@@ -3,7 +3,6 @@
 //! The command's future is never dropped: a pop may be in flight, and its element would be lost. Instead, a wait is
 //! cancelled with a reply, which the driver returns unless that pop has succeeded.
 
-use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -59,12 +58,6 @@ impl<H: Host> PermissionCheck for BlockedCommandCheck<H> {
             Rejection::Denied { reply, .. } | Rejection::Invalid(reply) => reply,
             Rejection::Unauthenticated(_) | Rejection::UserDeleted => CLOSED,
         })
-    }
-}
-
-impl<H: Host> fmt::Debug for BlockedCommandCheck<H> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Recheck({})", self.identity.name())
     }
 }
 

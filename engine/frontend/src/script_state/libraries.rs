@@ -1,7 +1,6 @@
 //! Function libraries. Their code is in the cluster map, so it is durable and the same on every node. A node loads changed
 //! libraries when it next needs a function.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use trilith_cluster::ring::meta::{LibraryChange, Proposal};
 use trilith_lua::{Function, Library};
 use trilith_redis::command::Reply;
 use trilith_store::fifo_lock::FifoLock;
+use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{ErrorKind, Runtime as _};
 
 use crate::wait::{RetryWindow, sleep};
@@ -24,7 +24,7 @@ const CONFLICT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The delay before retrying a library that failed to load: on a busy machine it may have timed out.
 const LOAD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-type Sources = BTreeMap<String, Bytes>;
+type Sources = SortedMap<String, Bytes>;
 
 /// This node's function libraries, reloaded lazily when the cluster map changes.
 #[derive(Debug, Default)]
@@ -40,9 +40,9 @@ pub struct LoadedLibraries {
     pub(crate) version: u64,
     retry_at: Option<Duration>,
     pub(crate) sources: Sources,
-    pub(crate) by_name: BTreeMap<String, Arc<Library>>,
+    pub(crate) by_name: SortedMap<String, Arc<Library>>,
     /// The library and the index of each function, by its name in lower case.
-    functions: BTreeMap<Vec<u8>, (Arc<Library>, usize)>,
+    functions: SortedMap<Vec<u8>, (Arc<Library>, usize)>,
 }
 
 /// The existing libraries that a change removes.
@@ -182,7 +182,7 @@ impl LoadedLibraries {
         }
         let kept = sources.keys().filter_map(|name| self.by_name.get(name));
         let functions = kept.flat_map(|library| library.functions());
-        let mut function_names: BTreeSet<_> = functions
+        let mut function_names: SortedSet<_> = functions
             .map(|function| function.name.to_ascii_lowercase())
             .collect();
         for library in added {

@@ -15,7 +15,7 @@ const CACHE = new URL('.cache/trilith-lua/', NODE_MODULES);
 const UNUSED = ['ldblib.c', 'linit.c', 'liolib.c', 'loadlib.c', 'loslib.c'];
 
 const FLAGS = [
-  ['-Os', '-w', '-I.', '-include', 'port.h', '-DLUA_USER_H=<string_patches.h>', '-DLUA_USELONGLONG'],
+  ['-Oz', '-w', '-I.', '-include', 'port.h', '-DLUA_USER_H=<string_patches.h>', '-DLUA_USELONGLONG'],
   // Lua's errors are `longjmp`s, which become exceptions. Node 20 supports only their legacy encoding.
   ['-mexception-handling', '-mllvm', '-wasm-enable-sjlj', '-mllvm', '-wasm-use-legacy-eh'],
 ].flat();

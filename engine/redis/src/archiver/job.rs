@@ -97,7 +97,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             this.files.rdb.try_resume();
             let result = match kind {
                 JobKind::Save => this.write_snapshot().await,
+                #[cfg(feature = "archive-writer")]
                 JobKind::Rewrite => this.rewrite().await,
+                #[cfg(not(feature = "archive-writer"))]
+                JobKind::Rewrite => unreachable!("the AOF is disabled"),
             };
             this.end_job(kind, result);
         });

@@ -9,6 +9,7 @@
 //! a snapshot when possible. An operation that exceeds the stall timeout counts as such an error (`stall`).
 //!
 //! Redis replicas get the same commands and snapshots (`replication`).
+#![cfg_attr(not(feature = "archive-writer"), allow(dead_code))]
 
 mod apply_hook;
 mod base;
@@ -154,7 +155,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             Self::new(weak_self.clone(), db.downgrade(), Arc::clone(db.context()))
         });
         store.set_hook(this.clone());
+        #[cfg(feature = "archive-writer")]
         this.open_files(store.contents()).await;
+        assert!(
+            cfg!(feature = "archive-writer")
+                || !this.options.aof && this.options.save_every.is_none(),
+            "the AOF and periodic snapshots need the feature `archive-writer`"
+        );
         this
     }
 

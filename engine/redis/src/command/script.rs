@@ -4,7 +4,6 @@
 //! logged, so replicas and replay never run it, and a terminated script has written nothing. If scripts ran at apply, a
 //! time limit could stop a script on one replica only.
 
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -27,7 +26,7 @@ const OTHER_SLOT: Reply = Reply::error(
 const SHARED_QUOTA_DIVISOR: u64 = 16;
 
 /// A script with its arguments.
-pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
+pub trait Script: MaybeSend + MaybeSync {
     /// The script's declared keys. In cluster mode they determine its slot.
     fn keys(&self) -> &[Bytes];
 
@@ -70,6 +69,8 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
         Box::new(())
     }
 }
+
+trilith_store::opaque_debug!(Script);
 
 /// The reason why a run of a script ended without effect.
 #[derive(Debug)]

@@ -1,6 +1,5 @@
 //! Transactions as they are logged: commands that take effect atomically, unless a watched key has changed.
 
-use std::fmt::Debug;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,10 +25,12 @@ pub struct Transaction {
 
 /// The registration of watched keys with the leader of their range, which sees every write to them. Fingerprints alone
 /// would miss a key that was changed and then restored. The registration ends when this is dropped.
-pub trait WatchRegistration: Debug + Send + Sync {
+pub trait WatchRegistration: Send + Sync {
     /// A cluster-wide unique id.
     fn id(&self) -> u128;
 }
+
+trilith_store::opaque_debug!(WatchRegistration);
 
 /// A registration that another node owns.
 impl WatchRegistration for u128 {

@@ -1,6 +1,5 @@
 //! The active users.
 
-use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 
@@ -17,10 +16,12 @@ use crate::clients::ClientEntry;
 use crate::{Hub, Precheck};
 
 /// Users from the host's configuration, which apply before they are stored.
-pub trait InitialUsers: fmt::Debug + Send + Sync {
+pub trait InitialUsers: Send + Sync {
     /// The users to add to `stored`, or to replace in it.
     fn overrides(&self, stored: &Users) -> Users;
 }
+
+trilith_store::opaque_debug!(InitialUsers);
 
 /// The freshness of a node's user table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use trilith::{Durability, Error, ErrorKind, Result, Writer};
+use trilith_store::{Durability, Error, ErrorKind, Result, Writer};
 
 use super::file::HostFile;
 use super::host::{host_error, resolve};
@@ -16,7 +16,7 @@ use super::host::{host_error, resolve};
 /// An append that fills the buffer to this size writes it out.
 const MAX_BUFFER_BYTES: usize = 1 << 20;
 
-/// Appends to one object. See [`trilith::Writer`].
+/// Appends to one object. See [`trilith_store::Writer`].
 pub struct HostWriter(Rc<Appender>);
 
 /// The state that a writer shares with the tasks that wait on it.

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use trilith::{Error, ErrorKind, Object, Reader, Result};
+use trilith_store::{Error, ErrorKind, Object, Reader, Result};
 use wasm_bindgen::prelude::*;
 
 use super::host::{FileHost, host_error, resolve};
@@ -84,7 +84,7 @@ impl Drop for HostFile {
     }
 }
 
-/// Reads one object. See [`trilith::Reader`].
+/// Reads one object. See [`trilith_store::Reader`].
 #[derive(Clone)]
 pub struct HostReader {
     file: Rc<HostFile>,

@@ -1,7 +1,7 @@
 //! Bindings to `FileHost`, a JavaScript object that provides file I/O, so that the module itself imports nothing from Node.
 
 use js_sys::{Array, Uint8Array};
-use trilith::{Error, ErrorKind};
+use trilith_store::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 

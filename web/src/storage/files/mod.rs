@@ -11,8 +11,8 @@ use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
-use trilith::{Contents, Error, ErrorKind, Object, Result, Storage as _, Writer as _};
 use trilith_store::sorted::SortedMap;
+use trilith_store::{Contents, Error, ErrorKind, Object, Result, Storage as _, Writer as _};
 use wasm_bindgen::prelude::*;
 
 pub use append::{DurabilityFuture, HostWriter};
@@ -26,7 +26,7 @@ use file::HostFile;
 use host::{file_list, host_error, resolve};
 use names::{name_of, object_of};
 
-/// A [`trilith::Storage`] in one directory. Clones share the same state.
+/// A [`trilith_store::Storage`] in one directory. Clones share the same state.
 #[derive(Clone)]
 pub struct HostFiles(Rc<Shared>);
 
@@ -285,7 +285,9 @@ impl HostFiles {
                 writer.append(&reader.read(at, count as u32)?)?;
                 at += count;
             }
-            writer.settle(len, trilith::Durability::Synced).await?;
+            writer
+                .settle(len, trilith_store::Durability::Synced)
+                .await?;
         }
         copy.commit(meta).await
     }

@@ -1,6 +1,6 @@
 //! File names of objects. They match the native storage's, so that each can open the other's stores.
 
-use trilith::Object;
+use trilith_store::Object;
 
 const ARCHIVE: &str = "archive/";
 

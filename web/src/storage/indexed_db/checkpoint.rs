@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use js_sys::Uint8Array;
-use trilith::{Error, ErrorKind, Object, Reader as _, Result};
+use trilith_store::{Error, ErrorKind, Object, Reader as _, Result};
 use wasm_bindgen::JsValue;
 
 use super::queue::Request;

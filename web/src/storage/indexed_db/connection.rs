@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use js_sys::{Array, Uint8Array};
-use trilith::{Error, ErrorKind, Result, Runtime as _};
+use trilith_store::{Error, ErrorKind, Result, Runtime as _};
 use wasm_bindgen::prelude::*;
 use web_sys::{IdbDatabase, IdbFactory, IdbOpenDbRequest, IdbVersionChangeEvent};
 

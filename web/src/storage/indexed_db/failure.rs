@@ -1,6 +1,6 @@
 //! Converts browser errors to engine errors that suggest a remedy.
 
-use trilith::{Error, ErrorKind};
+use trilith_store::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 use web_sys::DomException;
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
-use trilith::{Contents, Object, Result};
 use trilith_store::sorted::SortedMap;
+use trilith_store::{Contents, Object, Result};
 use wasm_bindgen::prelude::*;
 
 use super::failure::Failure;

@@ -33,8 +33,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
-use trilith::{Contents, Error, ErrorKind, Object, Result};
 use trilith_store::sorted::SortedMap;
+use trilith_store::{Contents, Error, ErrorKind, Object, Result};
 use wasm_bindgen::JsValue;
 
 pub(crate) use failure::operation;
@@ -49,7 +49,7 @@ use queue::{Job, Queue, Request};
 use rows::{File, RowCache};
 use transaction::Mode;
 
-/// A [`trilith::Storage`] in one IndexedDB database. Clones share the same state.
+/// A [`trilith_store::Storage`] in one IndexedDB database. Clones share the same state.
 #[derive(Clone)]
 pub struct IndexedDb(Rc<Shared>);
 
@@ -104,7 +104,7 @@ impl Job for RequestJob {
 }
 
 impl IndexedDb {
-    /// Creates a storage for the database `name`, which [`trilith::Storage::load`] creates if necessary. Caches up to
+    /// Creates a storage for the database `name`, which [`trilith_store::Storage::load`] creates if necessary. Caches up to
     /// `cache_bytes` of rows, and appends its release functions to `releases`. `observer` is a `DatabaseObserver` or
     /// `undefined`.
     pub fn new(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use js_sys::{Array, Function, Promise, Reflect};
-use trilith::{Error, Runtime as _};
+use trilith_store::{Error, Runtime as _};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::IdbTransaction;

@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use trilith::{Error, ErrorKind, Runtime as _};
+use trilith_store::{Error, ErrorKind, Runtime as _};
 use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;

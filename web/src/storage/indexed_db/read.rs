@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use js_sys::Uint8Array;
-use trilith::{Error, Object, Reader, Result};
+use trilith_store::{Error, Object, Reader, Result};
 use wasm_bindgen::prelude::*;
 
 use super::connection::Connection;
@@ -12,7 +12,7 @@ use super::failure::Failure;
 use super::rows::File;
 use super::transaction::{Mode, ROWS, list_of, row_range};
 
-/// Reads one object. See [`trilith::Reader`].
+/// Reads one object. See [`trilith_store::Reader`].
 #[derive(Clone)]
 pub struct RowReader {
     file: Rc<File>,

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
-use trilith::Object;
+use trilith_store::Object;
 
 use super::failure::Failure;
 use super::queue::{Job, Queue, Request};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use js_sys::Uint8Array;
-use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
+use trilith_store::{Durability, Error, ErrorKind, Object, Result, Writer};
 
 use super::failure::Failure;
 use super::name_of;
@@ -21,7 +21,7 @@ const MAX_BUFFER_BYTES: usize = 1 << 20;
 /// per row, and is cheaper than merging fragments later.
 const MAX_FRAGMENTED_APPEND_BYTES: u64 = 2 << 10;
 
-/// Appends to one object. See [`trilith::Writer`].
+/// Appends to one object. See [`trilith_store::Writer`].
 pub struct RowWriter(Rc<Appender>);
 
 /// The state that a writer shares with the tasks that wait on it.

@@ -10,6 +10,7 @@ use super::{
     Admin, Blocking, Cluster, Dispatcher, Env, Eviction, Executor, Expiry, Handles, Health,
     Keyspace, Logs, Proposer, RemotePages, Shard, Shards, Watches,
 };
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::mux::{Call, MuxInput};
 use crate::ring::replica::Mutation;
@@ -107,6 +108,7 @@ impl<S: Storage, R: Runtime> UpcallHandler for Components<S, R> {
     fn handle(&self, upcall: Upcall) {
         match upcall {
             Upcall::Reclaim(range) => self.logs.solo.release(range),
+            Upcall::Call(_) if !HAS_PEERS => {}
             Upcall::Call(call) => self.serve_call(call),
             Upcall::Map(map) => self.admin.adopt_map(&map),
             Upcall::Failed => self.blocking.wake_all(),

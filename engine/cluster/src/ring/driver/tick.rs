@@ -4,6 +4,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use super::Components;
+use crate::ring::HAS_PEERS;
 use trilith_store::{Runtime, Storage};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(25);
@@ -89,7 +90,7 @@ impl<S: Storage, R: Runtime> Components<S, R> {
         }
         let scrub_ticks =
             (self.env.options.scrub_interval.as_millis() / TICK_INTERVAL.as_millis()).max(1) as u64;
-        if tick.is_multiple_of(scrub_ticks) {
+        if HAS_PEERS && tick.is_multiple_of(scrub_ticks) {
             self.shards.scrub(tick / scrub_ticks);
         }
     }

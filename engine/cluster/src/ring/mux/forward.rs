@@ -11,6 +11,7 @@ use super::deadline::Deadline;
 use super::packet::{ForwardedRequest, PeerMessage, RequestKind, RequestStatus, StatusQuery};
 use super::receipts::{ReceiptScans, RequestTracker};
 use super::{CallOptions, MuxEffect, ReplicaMux};
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Rejection};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
 use trilith_redis::command::{Receipt, with_receipts};
@@ -196,7 +197,7 @@ impl ReplicaMux {
         };
         let holders = || self.remote_replica_nodes(pending.range).into_iter();
         let next = (leader.filter(is_candidate)).or_else(|| holders().find(is_candidate));
-        let Some(next) = next.filter(|_| pending.targets.len() < MAX_ATTEMPTS) else {
+        let Some(next) = next.filter(|_| HAS_PEERS && pending.targets.len() < MAX_ATTEMPTS) else {
             return out.push(pending.reply(Outcome::NotLeader(None)));
         };
         pending.tracker = self.track(pending.range);

@@ -22,6 +22,7 @@ use super::effect::{Effect, Input, Now, Outcome};
 use super::ids::{LogId, NodeId, RangeId};
 use super::message::Message;
 use super::replica::{Options, RecoveredReplica, Replica};
+use crate::ring::HAS_PEERS;
 use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, sort_unstable};
 
@@ -158,6 +159,7 @@ impl ReplicaMux {
     pub fn step(&mut self, now: Now, input: MuxInput, out: &mut Vec<MuxEffect>) {
         match input {
             MuxInput::Tick => self.tick(now, out),
+            MuxInput::Packet(_) | MuxInput::CallFinished { .. } if !HAS_PEERS => {}
             MuxInput::Packet(packet) => self.handle_packet(now, packet, out),
             MuxInput::Range(range, input) => self.step_range(now, range, input, out),
             MuxInput::ReadOnly(is_read_only) => {
@@ -229,6 +231,9 @@ impl ReplicaMux {
             self.route_effects(range, effects, out);
         }
         self.dirty = dirty;
+        if !HAS_PEERS {
+            return;
+        }
         self.dispatch_snapshot_reads(out);
         self.send_confirmation_queries(now);
         let packets = self.outbox.take(self.id, self.map_version());
@@ -242,6 +247,9 @@ impl ReplicaMux {
             }
         }
         self.step_all(now, &Input::Tick, out);
+        if !HAS_PEERS {
+            return self.reconcile(now, out);
+        }
         self.tick_outbound(now, out);
         self.inbound.expire(now);
         self.expire_confirmations(now, out);
@@ -304,6 +312,7 @@ impl ReplicaMux {
     ) {
         for effect in effects.drain(..) {
             match effect {
+                Effect::Send(_) if !HAS_PEERS => {}
                 Effect::Send(message) => self.outbox.add_replica_message(message),
                 // Internal requests need no reply: the next reconciliation sees their result.
                 Effect::Reply { request, .. } if request & INTERNAL_REQUEST_BIT != 0 => {}

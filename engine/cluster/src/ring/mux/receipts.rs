@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use super::forward::OutboundRequest;
 use super::{MuxEffect, ReplicaMux};
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::{BatchReplies, Outcome};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, RangeId, RequestId, Term};
@@ -75,6 +76,9 @@ impl ReplicaMux {
         entries: &[Arc<Entry>],
         out: &mut Vec<MuxEffect>,
     ) {
+        if !HAS_PEERS {
+            return;
+        }
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
@@ -129,6 +133,9 @@ impl ReplicaMux {
         replies: &[(Index, Reply)],
         out: &mut Vec<MuxEffect>,
     ) {
+        if !HAS_PEERS {
+            return;
+        }
         while let Some(scan) = self.outbound.receipt_scans.0.get_mut(&range)
             && let Some((id, ..)) = scan.found.front()
             && id.index <= upto

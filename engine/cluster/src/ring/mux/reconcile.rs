@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::packet::PeerMessage;
 use super::{MuxEffect, ReplicaMux};
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::{ConfigChange, Input, Now};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::meta::{ClusterMap, Proposal, encode_proposal, mover};
@@ -124,7 +125,7 @@ impl ReplicaMux {
         if now.monotonic_ms >= self.reconciler.next_gossip_ms {
             self.reconciler.next_gossip_ms = now.monotonic_ms + GOSSIP_INTERVAL_MS;
             // Shard 0 gossips for the whole node.
-            if self.shard.0 == 0 {
+            if HAS_PEERS && self.shard.0 == 0 {
                 self.gossip();
             }
         }

@@ -54,6 +54,7 @@ use super::ids::{Index, LogId, RangeId, RequestId};
 use super::membership::{Configuration, Member};
 use super::message::{Body, Message};
 use super::trace::Event;
+use crate::ring::HAS_PEERS;
 use trilith_store::random::Random;
 
 use appends::AppendTracker;
@@ -338,6 +339,17 @@ impl Replica {
         }
         match input {
             Input::Tick => self.tick(),
+            Input::Message(_)
+            | Input::ConfirmedRead { .. }
+            | Input::Handover { .. }
+            | Input::Scrub
+            | Input::DigestComputed { .. }
+            | Input::LogRead { .. }
+            | Input::SnapshotOpened { .. }
+            | Input::SnapshotRead { .. }
+            | Input::PartStored { .. }
+            | Input::SnapshotInstalled { .. }
+                if !HAS_PEERS => {}
             Input::Message(message) => self.handle_message(message),
             Input::Persisted { append } => self.on_persisted(append),
             Input::Failed => self.fail(),

@@ -7,6 +7,7 @@ use super::catch_up::UnappliedWindow;
 use super::leadership::{FollowerProgress, Leadership, ReplicationMode};
 use super::options::BYTES_PER_HEARTBEAT;
 use super::{Mutation, Replica, Role};
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId};
@@ -51,6 +52,9 @@ impl Replica {
     /// Sends new entries to every follower that can accept them.
     pub(super) fn replicate(&mut self) {
         self.begin_round();
+        if !HAS_PEERS {
+            return;
+        }
         for node in self.follower_ids() {
             self.send_entries(node);
             self.announce_commit(node);

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 
 use super::{Replica, Role};
+use crate::ring::HAS_PEERS;
 use crate::ring::entry::Content;
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
@@ -140,6 +141,9 @@ impl Replica {
 
     /// Compares the digests, once all have arrived or the deadline has passed.
     pub(super) fn compare_digests(&mut self) {
+        if !HAS_PEERS {
+            return;
+        }
         let configuration = self.log.configuration();
         let now_ms = self.now.monotonic_ms;
         let me = self.me.node;

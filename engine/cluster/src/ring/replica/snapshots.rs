@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::leadership::{FollowerProgress, ReplicationMode};
 use super::{Replica, Role};
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
@@ -186,6 +187,9 @@ impl Replica {
 
     /// Resends snapshot parts that may have been lost, and abandons transfers to unresponsive followers.
     pub(super) fn drive_snapshots(&mut self) {
+        if !HAS_PEERS {
+            return;
+        }
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };

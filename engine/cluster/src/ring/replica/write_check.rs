@@ -6,6 +6,7 @@
 //! hard state as a test write. An election in a leaderless range skips this check.
 
 use super::Replica;
+use crate::ring::HAS_PEERS;
 use crate::ring::effect::Record;
 use crate::ring::message::{Body, Message};
 
@@ -21,6 +22,9 @@ impl Replica {
 
     /// Handles the deferred message, if the hard state is now durable.
     pub(super) fn handle_deferred_message(&mut self) {
+        if !HAS_PEERS {
+            return;
+        }
         if !self.is_hard_state_durable() {
             return;
         }

@@ -7,11 +7,10 @@
 //! summary = (registers with this rank, varint)*          from rank 0 to the highest that occurs
 //! ```
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use trilith_store::abort::Abort;
 use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::sorted::SortedMap;
 
 use super::estimate::{self, Histogram};
 use super::sketch::{
@@ -69,12 +68,12 @@ fn raised_groups(
     string: &ByteString,
     chunks: &dyn Chunks,
     updates: impl ExactSizeIterator<Item = (usize, u8)>,
-) -> Result<BTreeMap<usize, [[u8; 3]; 2]>, Abort> {
+) -> Result<SortedMap<usize, [[u8; 3]; 2]>, Abort> {
     // For many elements, one read of all registers is cheaper than a read for each.
     let preloaded = (updates.len() > 8)
         .then(|| string.read(chunks, 0..DENSE_BYTES))
         .transpose()?;
-    let mut changed = BTreeMap::<_, [_; 2]>::new();
+    let mut changed = SortedMap::<_, [_; 2]>::new();
     for (index, rank) in updates {
         let at = HEADER_BYTES + index / 4 * 3;
         if let Some([_, new]) = changed.get_mut(&at) {

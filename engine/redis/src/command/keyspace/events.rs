@@ -12,7 +12,6 @@
 //! ```
 
 use std::borrow::Cow;
-use std::fmt;
 use std::ops::Range;
 
 use crate::collection::{Namespace, Type};
@@ -21,7 +20,7 @@ use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::storage::{MaybeSend, MaybeSync};
 
 /// Receives keyspace events, on every replica.
-pub trait KeyspaceListener: fmt::Debug + MaybeSend + MaybeSync {
+pub trait KeyspaceListener: MaybeSend + MaybeSync {
     /// Whether the listener currently needs events. Called for every entry, so it must be very cheap.
     fn is_enabled(&self) -> bool;
 
@@ -49,6 +48,8 @@ pub trait KeyspaceListener: fmt::Debug + MaybeSend + MaybeSync {
     /// Reports that entries and their messages were skipped, because this replica was replaced or removed.
     fn on_messages_lost(&self) {}
 }
+
+trilith_store::opaque_debug!(KeyspaceListener);
 
 /// A Pub/Sub message published by a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

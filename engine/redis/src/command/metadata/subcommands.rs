@@ -42,7 +42,7 @@ pub(crate) const fn row(
     summary: &'static str,
 ) -> Subcommand {
     // These are the only commands with a HELP that the simulated cluster supports.
-    let has_docs = !cfg!(trilith_without_command_docs)
+    let has_docs = cfg!(feature = "command-docs")
         || matches!(parent.as_bytes(), b"object" | b"xgroup" | b"xinfo");
     let (arguments, summary) = if has_docs {
         (arguments, summary)

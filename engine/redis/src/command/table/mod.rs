@@ -51,10 +51,10 @@ pub static TABLE: &[Spec] = &ROWS;
 
 static ROWS: [Spec; total_len(GROUPS)] = strip_docs(sorted(concat(GROUPS)));
 
-/// The simulated cluster has no COMMAND DOCS, so `web/build` omits the documentation strings from its WebAssembly module.
+/// The simulated cluster has no COMMAND DOCS, so its WebAssembly module omits the documentation strings.
 const fn strip_docs<const N: usize>(mut rows: [Spec; N]) -> [Spec; N] {
     let mut rest = rows.as_mut_slice();
-    while cfg!(trilith_without_command_docs)
+    while !cfg!(feature = "command-docs")
         && let [row, others @ ..] = rest
     {
         (row.since, row.complexity, row.arguments, row.summary) = ("", "", "", "");

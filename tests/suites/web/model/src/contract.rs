@@ -1,12 +1,12 @@
-//! Contract tests for the guarantees documented on [`trilith::Storage`].
+//! Contract tests for the guarantees documented on [`trilith_store::Storage`].
 
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
 use bytes::Bytes;
-use trilith::Durability::{Synced, Written};
-use trilith::{Contents, ErrorKind, Object, Reader, Result, Storage, Writer};
+use trilith_store::Durability::{Synced, Written};
+use trilith_store::{Contents, ErrorKind, Object, Reader, Result, Storage, Writer};
 use trilith_web::WebStorage;
 
 use crate::StorageFactory;

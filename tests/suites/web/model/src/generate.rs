@@ -1,6 +1,6 @@
 //! Generates the model test's operations from a seed.
 
-use trilith::Range;
+use trilith_store::Range;
 use trilith_store::random::Random;
 
 use crate::model::{KEY_COUNT, Operation, Write, key};

@@ -2,6 +2,9 @@
 #![cfg(target_arch = "wasm32")]
 #![allow(clippy::unwrap_used, reason = "a panic is a test failure")]
 
+// The engine's model names the facade, which would bring in the cluster.
+extern crate trilith_store as trilith;
+
 mod contract;
 mod generate;
 #[path = "../../../../../engine/tests/store/support/model/mod.rs"]
@@ -12,7 +15,7 @@ use std::time::Duration;
 
 use js_sys::{Array, Function};
 use model::World;
-use trilith::{Runtime as _, Sync};
+use trilith_store::{Runtime as _, Sync};
 use trilith_web::{FileHost, HostFiles, IndexedDb, WebRuntime, WebStorage};
 use wasm_bindgen::prelude::*;
 

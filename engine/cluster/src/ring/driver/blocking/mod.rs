@@ -21,6 +21,7 @@ use super::client::MAX_HANDOVER_WAIT_MS;
 use super::response::{into_replies, into_reply};
 use super::route::{CROSSSLOT, Route};
 use super::{Cluster, Consistency, Dispatcher, Env, Failure, Handles, Response, Shards};
+use crate::ring::HAS_PEERS;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::mux::{OldestWaiter, PeerMessage};
 use trilith_redis::Mode;
@@ -154,9 +155,8 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
         if !(1..=MAX_TIMEOUT_MS).contains(&timeout_ms) {
             return pending().await;
         }
-        let deadline = start + Duration::from_millis(timeout_ms);
-        let remaining = deadline.saturating_sub(self.env.runtime.monotonic());
-        self.env.runtime.sleep(remaining).await;
+        let timeout = Duration::from_millis(timeout_ms);
+        self.env.runtime.client_timeout(start, timeout).await;
     }
 
     /// Makes a new client's first attempt, and returns its reply unless it must wait. A pop is submitted only if a key has
@@ -298,6 +298,9 @@ impl<S: Storage, R: Runtime> Blocking<S, R> {
     /// Announces long-waiting local clients to the other members, whose own clients should not overtake them; see
     /// [`fairness`].
     fn announce_waiters(&self) {
+        if !HAS_PEERS {
+            return;
+        }
         if self.env.mode != Mode::Standalone || self.cluster.is_single_node() {
             return;
         }

@@ -5,7 +5,6 @@
 //! been woken.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 
@@ -33,11 +32,13 @@ pub struct BlockedStats {
 }
 
 /// Decides whether a blocked client may still be served: its permissions can change while it waits.
-pub trait PermissionCheck: Debug + MaybeSend + MaybeSync {
+pub trait PermissionCheck: MaybeSend + MaybeSync {
     /// Returns the reply that ends the wait if the command is no longer permitted. Called before each attempt, from any
     /// task.
     fn denial(&self) -> Option<Reply>;
 }
+
+trilith_store::opaque_debug!(PermissionCheck);
 
 /// The ID of a blocked client. IDs increase in the order of arrival.
 pub(super) type ClientId = u64;

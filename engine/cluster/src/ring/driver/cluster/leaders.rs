@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::Cluster;
 use super::view::View;
+use crate::ring::HAS_PEERS;
 use crate::ring::health::{Condition, HealthReport};
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::ClusterMap;
@@ -290,6 +291,9 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Sends this node's led ranges and health report to every member.
     fn announce(&self, map: &ClusterMap, led: &[(RangeId, Term)], report: &HealthReport) {
+        if !HAS_PEERS {
+            return;
+        }
         let mut recipients = std::mem::take(&mut *self.leaders.non_members.lock());
         recipients.extend(map.members.keys().copied());
         for &to in recipients.iter().filter(|&&node| node != self.env.id) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Cluster;
 use super::timeout_extensions::{LARGE_TRANSFER_BYTES, LargeWrite};
+use crate::ring::HAS_PEERS;
 use crate::ring::driver::requests::{RequestGroup, done_outcome};
 use crate::ring::effect::{Outcome, Rejection};
 use crate::ring::ids::{NodeId, RequestId};
@@ -21,6 +22,9 @@ const EXTENSION_SEND_DELAY_MS: u64 = 2;
 
 impl<S: Storage, R: Runtime> Cluster<S, R> {
     pub fn send(&self, packet: Packet) {
+        if !HAS_PEERS {
+            return;
+        }
         let messages = || packet.messages.iter();
         let forwarded = messages().map(PeerMessage::forwarded_count).sum();
         if forwarded > 0 {
@@ -49,6 +53,9 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
 
     /// Sends a message to all other members.
     pub fn broadcast(&self, message: &PeerMessage) {
+        if !HAS_PEERS {
+            return;
+        }
         let map = self.map();
         let members = map.iter().flat_map(|map| map.members.keys());
         for &node in members.filter(|&&node| node != self.env.id) {
@@ -134,7 +141,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     /// Extends all members' timeouts before a large write is submitted. Returns `None` for small writes and on a single
     /// node.
     pub async fn announce_write(&self, bytes: usize) -> Option<LargeWrite<'_>> {
-        if bytes < LARGE_TRANSFER_BYTES || self.is_single_node() {
+        if !HAS_PEERS || bytes < LARGE_TRANSFER_BYTES || self.is_single_node() {
             return None;
         }
         self.request_timeout_extension(bytes);
@@ -145,7 +152,7 @@ impl<S: Storage, R: Runtime> Cluster<S, R> {
     }
 
     pub async fn query_hosts(&self, payload: Bytes) -> Vec<Reply> {
-        if !self.supports_semantics_v4() || self.env.stop_reason().is_some() {
+        if !HAS_PEERS || !self.supports_semantics_v4() || self.env.stop_reason().is_some() {
             return Vec::new();
         }
         let group = RequestGroup::default();

@@ -34,6 +34,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 let run = self.run(batch, self.env.runtime.wall_ms(), None).await;
                 run.map(|output| output.progress).map_err(JobError::from)
             }
+            #[cfg(feature = "peers")]
             KeyScope::Range(range) if self.follower_scripts.must_run_on_follower(batch, range) => {
                 Box::pin(self.follower_scripts.run(self, batch, range)).await
             }

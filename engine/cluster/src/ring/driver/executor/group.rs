@@ -203,6 +203,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
                 buffer.push(logged.await);
                 Ok(Progress::default())
             }
+            #[cfg(feature = "peers")]
             (Ok(KeyScope::Range(range)), Ok(deadline_ms))
                 if self.cluster.supports_semantics_v4() && !self.shards.leads(range) =>
             {

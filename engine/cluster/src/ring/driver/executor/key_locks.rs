@@ -1,12 +1,12 @@
 //! Acquires advisory key locks, and waits for their release. Writes wait on the node that their client is connected to, so
 //! each lock is sent to every member as a lease.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::command::Command;
 use trilith_store::record::hash_key;
+use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
 use crate::ring::driver::{Cluster, Env, Handles};
@@ -71,7 +71,7 @@ impl<S: Storage, R: Runtime> KeyLocks<S, R> {
         let writes = (commands.iter())
             .filter(|command| command.is_write() && command.first_script().is_none());
         let keys = writes.flat_map(Command::keys);
-        let mut owners = BTreeSet::new();
+        let mut owners = SortedSet::new();
         owners.extend(keys.filter_map(|key| table.owner_of(key)));
         for owner in owners {
             table.await_release(owner).await;

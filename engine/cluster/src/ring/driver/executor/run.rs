@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::Executor;
 use super::job::{Job, JobBatch, KeyScope, Progress};
 use super::scans::ScriptScans;
+use crate::ring::HAS_PEERS;
 use crate::ring::driver::log::Effects;
 use crate::ring::ids::RangeId;
 use crate::ring::store::Overlay;
@@ -108,7 +109,7 @@ impl<S: Storage, R: Runtime> Executor<S, R> {
         let mut overlay = self.env.store.overlay();
         let (mut output, mut reply, reads, pagers) = overlay.run(&scope, run).await?;
         overlay.attach(&mut reply, pagers);
-        if job.is_forwarded() {
+        if HAS_PEERS && job.is_forwarded() {
             self.pages.export(&mut reply);
         }
         self.env.counters.record_reads(reads.hits, reads.misses);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::Shards;
 use super::job::{Completion, StorageJob, run_job};
 use super::shard::{Outbox, Shard};
+use crate::ring::HAS_PEERS;
 use crate::ring::driver::env::poll_once;
 use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RequestId};
@@ -57,8 +58,10 @@ impl<S: Storage, R: Runtime> Shards<S, R> {
                     observer.on_event(range, event);
                 }
             }
-            for packet in out.packets {
-                self.send_packet(packet);
+            if HAS_PEERS {
+                for packet in out.packets {
+                    self.send_packet(packet);
+                }
             }
             out.wakers.into_iter().for_each(Waker::wake);
             out.upcalls.into_iter().for_each(|upcall| self.emit(upcall));

@@ -99,6 +99,7 @@ pub async fn run_job<S: Storage, R: Runtime>(
                 .await;
             Completion::Persisted(batch, result)
         }
+        #[cfg(feature = "peers")]
         StorageJob::CreateReplica(range, me) => {
             let result = Box::pin(store.create_replica(range, me, &Configuration::unknown())).await;
             Completion::Effect(range, me.incarnation, result.map(|()| None))
@@ -111,10 +112,12 @@ pub async fn run_job<S: Storage, R: Runtime>(
             };
             Completion::Applied(range, incarnation, upto, replies)
         }
+        #[cfg(feature = "peers")]
         StorageJob::Pin(range, incarnation, purpose) => {
             let pinned = Box::pin(store.open_snapshot(range)).await.map(Arc::new);
             Completion::Pinned(range, incarnation, purpose, pinned)
         }
+        #[cfg(feature = "peers")]
         StorageJob::SnapshotRead(range, incarnation, snapshot, id, number) => {
             let part_bytes = env.options.snapshot_part_bytes;
             let read = || store.read_snapshot_part(&snapshot, number, part_bytes);
@@ -127,11 +130,13 @@ pub async fn run_job<S: Storage, R: Runtime>(
             });
             Completion::Read(range, incarnation, input)
         }
+        #[cfg(feature = "peers")]
         StorageJob::Digest(range, incarnation, snapshot, at, span) => {
             let digest = Box::pin(store.retry_when_full(|| store.digest(&snapshot, &span))).await;
             let input = digest.map(|(digest, next)| Input::DigestComputed { at, digest, next });
             Completion::Read(range, incarnation, input)
         }
+        #[cfg(feature = "peers")]
         StorageJob::ReadLog(range, incarnation, request) => {
             let found = Box::pin(store.read_log(range, request)).await;
             Completion::Read(range, incarnation, Ok(Input::LogRead { request, found }))
@@ -141,6 +146,14 @@ pub async fn run_job<S: Storage, R: Runtime>(
             Completion::Effect(range, incarnation, input)
         }
         StorageJob::ReadMap => Completion::Map(Box::pin(read_map(store)).await),
+        #[cfg(not(feature = "peers"))]
+        StorageJob::CreateReplica(..)
+        | StorageJob::Pin(..)
+        | StorageJob::SnapshotRead(..)
+        | StorageJob::Digest(..)
+        | StorageJob::ReadLog(..) => {
+            unreachable!("only other nodes cause these jobs")
+        }
     }
 }
 
@@ -150,6 +163,7 @@ async fn execute_effect<S: Storage, R: Runtime>(
     effect: Effect,
 ) -> Result<Option<Input>> {
     match effect {
+        #[cfg(feature = "peers")]
         Effect::StoreSnapshotPart {
             id,
             number,
@@ -160,11 +174,13 @@ async fn execute_effect<S: Storage, R: Runtime>(
             let next = stored.await?;
             return Ok(Some(Input::PartStored { id, next }));
         }
+        #[cfg(feature = "peers")]
         Effect::SnapshotInstall { head, state } => {
             store.install_snapshot(range, &head, state).await?;
             return Ok(Some(Input::SnapshotInstalled { id: head.id }));
         }
         Effect::DiscardSnapshotParts => store.discard_snapshot_parts(range).await?,
+        #[cfg(feature = "peers")]
         Effect::SaveLostWrites {
             entries,
             last_common,

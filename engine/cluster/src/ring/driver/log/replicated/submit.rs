@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::ReplicatedLog;
 use super::piggyback::{self, PiggybackedReads};
+use crate::ring::HAS_PEERS;
 use crate::ring::driver::cluster::messages::REQUEST_TIMEOUT_MS;
 use crate::ring::driver::shards::SHARD_TIMEOUT_MS;
 use crate::ring::driver::{Consistency, Kind, Op, RequestGroup, Shard};
@@ -99,6 +100,7 @@ impl<S: Storage, R: Runtime> ReplicatedLog<S, R> {
             .next_node
             .filter(|&node| node != self.env.id)
             .or_else(next)
+            .filter(|_| HAS_PEERS)
         else {
             group.add(Some(Outcome::NotLeader(None)));
             return round.ops_per_request.push(reads.len());
