@@ -4,11 +4,11 @@ import path from 'node:path';
 import { log, run, WEB } from './progress.mjs';
 import { filesIn, stampOf } from './stamp.mjs';
 
-/** Cargo keeps only the last build of the crate, and the model tests reuse the plain store's. */
+/** The slowest to optimise come first. Cargo keeps only the last build of the crate, and the model tests reuse the plain store's. */
 const MODULES = [
-  { directory: 'dist/wasm-ring', flags: ['--features', 'ring', '--small'] },
-  { directory: 'dist/wasm-redis', flags: ['--features', 'redis'] },
-  { directory: 'dist/wasm', flags: [] },
+  { directory: 'dist/wasm-ring', title: 'the simulated cluster', flags: ['--features', 'ring', '--small'] },
+  { directory: 'dist/wasm-redis', title: 'the Redis server', flags: ['--features', 'redis', '--small'] },
+  { directory: 'dist/wasm', title: 'the store', flags: [] },
 ];
 const BUILDER = ['run', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--'];
 /** Tells the demo's build that the modules are not optimised. */
@@ -28,16 +28,30 @@ export const wasmStamp = stampOf('wasm', {
   outputs: moduleFiles,
 });
 
-const compile = async (...more) => {
-  for (const [index, { directory, flags }] of MODULES.entries()) {
-    log(`compiling module ${index + 1} of ${MODULES.length}, ${directory}`);
-    await run('cargo', [...BUILDER, directory, ...flags, ...more]);
+const compile = (module, ...more) => {
+  log(`compiling module ${MODULES.indexOf(module) + 1} of ${MODULES.length}, ${module.title}`);
+  return run('cargo', [...BUILDER, 'compile', module.directory, ...module.flags, ...more]);
+};
+
+/** wasm-opt and link-time optimisation each use one processor, so a module is optimised while the next one compiles. */
+const compileAndOptimise = async () => {
+  const optimisations = [];
+  try {
+    for (const module of MODULES) {
+      await compile(module);
+      optimisations.push(run('cargo', [...BUILDER, 'optimise', module.directory, ...module.flags]));
+      optimisations.at(-1).catch(() => {});
+    }
+  } finally {
+    // No process may outlive a failed build.
+    await Promise.allSettled(optimisations);
   }
+  await Promise.all(optimisations);
 };
 
 /** Builds the optimised modules. */
 export const buildWasm = async () => {
-  await wasmStamp.record(compile);
+  await wasmStamp.record(compileAndOptimise);
   await rm(QUICK_MARKER, { force: true });
 };
 
@@ -45,5 +59,5 @@ export const buildWasm = async () => {
 export const buildQuickWasm = async () => {
   await mkdir(path.dirname(QUICK_MARKER), { recursive: true });
   await writeFile(QUICK_MARKER, 'These modules are not optimised. Run `npm run build` for a release build.\n');
-  await compile('--quick');
+  for (const module of MODULES) await compile(module, '--quick');
 };

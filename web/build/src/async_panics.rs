@@ -2,13 +2,12 @@
 //! future, so a trap is enough. This saves the panics' source locations, which do not compress.
 
 use walrus::ir::{Const, Instr, InstrSeq, Unreachable, Value, VisitorMut, dfs_pre_order_mut};
-use walrus::{ConstExpr, DataKind, FunctionId, Module};
+use walrus::{FunctionId, Module};
 
 use crate::Result;
+use crate::locations::{LOCATION_BYTES, edit_static_data};
 
 const PANIC_SYMBOL: &str = "panic_const_async_fn_resumed";
-/// The size of `core::panic::Location`.
-const LOCATION_BYTES: usize = 16;
 
 /// Replaces "resumed after completion" panics with traps, and zeroes their source locations.
 pub fn remove_panics(module: &mut Module) -> Result<()> {
@@ -24,22 +23,14 @@ pub fn remove_panics(module: &mut Module) -> Result<()> {
     for (_, function) in module.funcs.iter_local_mut() {
         dfs_pre_order_mut(&mut calls, function, function.entry_block());
     }
-    for id in Vec::from_iter(module.data.iter().map(walrus::Data::id)) {
-        let segment = module.data.get_mut(id);
-        let DataKind::Active {
-            offset: ConstExpr::Value(Value::I32(start)),
-            ..
-        } = segment.kind
-        else {
-            continue;
-        };
+    edit_static_data(module, |start, data| {
         let offsets = calls.locations.iter();
         for at in offsets.filter_map(|address| usize::try_from(address - start).ok()) {
-            if let Some(location) = segment.value.get_mut(at..at + LOCATION_BYTES) {
+            if let Some(location) = data.get_mut(at..at + LOCATION_BYTES) {
                 location.fill(0);
             }
         }
-    }
+    });
     Ok(())
 }
 

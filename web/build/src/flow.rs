@@ -42,7 +42,7 @@ pub fn predecessors(operators: &[Operator<'_>]) -> Result<Vec<Vec<usize>>> {
                 depths.push(targets.default());
             }
             Operator::Try { .. } | Operator::TryTable { .. } => {
-                return Err("--small does not support a module that catches exceptions".into());
+                return Err("cannot analyse a function that catches exceptions".into());
             }
             _ => {}
         }

@@ -49,6 +49,13 @@ impl<'a> Function<'a> {
 }
 
 impl Code<'_> {
+    /// Whether it has a `try` block, as Lua's protected calls do. The passes do not model the edges of exceptions.
+    pub fn catches_exceptions(&self) -> bool {
+        let is_try =
+            |operator| matches!(operator, &Operator::Try { .. } | &Operator::TryTable { .. });
+        self.operators.iter().any(is_try)
+    }
+
     pub fn encode(&self) -> Result<wasm_encoder::Function> {
         let locals = RoundtripReencoder.val_types(self.locals[self.parameter_count..].to_vec())?;
         let mut function = wasm_encoder::Function::new_with_locals_types(locals);
@@ -118,7 +125,7 @@ impl<'a> Functions<'a> {
         Ok(module.finish())
     }
 
-    /// Applies `edit` to each function in index order, and returns the re-encoded module.
+    /// Applies `edit` to each function in index order, except those that catch exceptions, and returns the re-encoded module.
     pub fn edit(
         &self,
         mut edit: impl FnMut(&Function<'a>, &mut Code<'a>) -> Result<()>,
@@ -126,7 +133,9 @@ impl<'a> Functions<'a> {
         let mut section = CodeSection::new();
         for function in &self.defined {
             let mut code = function.decode()?;
-            edit(function, &mut code)?;
+            if !code.catches_exceptions() {
+                edit(function, &mut code)?;
+            }
             section.function(&code.encode()?);
         }
         self.reencode(ReplaceCodeSection(section))

@@ -47,7 +47,8 @@ fn allocate(code: &mut Code<'_>, ranges: &[LiveRange], history: &mut History) {
         Reverse((is_parameter, is_frame_pointer, range.accesses.len()))
     });
     let mut chosen = vec![None; ranges.len()];
-    for (index, range) in order {
+    // The second round chooses each local again, with the knowledge of all others.
+    for &(index, range) in order.iter().chain(&order) {
         let mut is_free: Vec<_> = code.locals.iter().map(|&ty| ty == range.ty).collect();
         for taken in range.interfering.iter().filter_map(|&other| chosen[other]) {
             is_free[taken] = false;

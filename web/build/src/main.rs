@@ -1,16 +1,18 @@
 //! Builds the WebAssembly module and JavaScript bindings of `trilith-web`.
 //!
 //! ```text
-//! trilith-web-build OUT [--name NAME] [--features FEATURE,..] [--package PACKAGE] [--small] [--quick]
+//! trilith-web-build compile OUT [--name NAME] [--features FEATURE,..] [--package PACKAGE] [--small] [--quick]
+//! trilith-web-build optimise OUT [--name NAME] [--small]
 //! ```
 //!
-//! Compiles the crate (or a similar one, with `--package`) for wasm32 in the profile `web`; `--features` replaces the
-//! default features. Then generates the glue and types with wasm-bindgen, optimises the module with npm's `binaryen`, and
-//! prints the sizes. Checks that wasm-opt ran and shrank the module, because a skipped run easily goes unnoticed. `--quick`
-//! uses the profile `web-quick` and skips optimisation.
+//! `compile` builds the crate (or a similar one, with `--package`) for wasm32 in the profile `web`, or `web-quick` with
+//! `--quick`; `--features` replaces the default features. It then generates the glue and types with wasm-bindgen.
 //!
-//! `--small` trades some speed for a smaller download, which suits the simulated cluster. Its settings minimise the gzipped
-//! size: repeated code compresses well, so a longer module can be the smaller download.
+//! `optimise` rewrites the module with npm's `binaryen`, and prints the sizes. It checks that wasm-opt shrank the module,
+//! because a skipped run easily goes unnoticed. It is a separate step so that it can run while the next module compiles.
+//!
+//! `--small` trades some speed for a smaller download. Its settings minimise the gzipped size: repeated code compresses
+//! well, so a longer module can be the smaller download.
 
 mod async_panics;
 mod flow;
@@ -19,6 +21,7 @@ mod functions;
 mod gzip_matches;
 mod live_ranges;
 mod locals;
+mod locations;
 mod order;
 mod outline;
 mod similarity;
@@ -29,6 +32,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use wasm_bindgen_cli_support::Bindgen;
+use wasmparser::{Validator, WasmFeatures};
 
 type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
@@ -51,36 +55,30 @@ const WASM_OPT_FLAGS: [&str; 11] = [
 ];
 
 /// Additional wasm-opt flags for `--small`.
-const SMALL_OPT_FLAGS: [&str; 9] = [
+const SMALL_OPT_FLAGS: [&str; 5] = [
+    // Lets wasm-opt drop unused loads. A panic calls its hook before it traps.
+    "--traps-never-happen",
     // The first kilobyte is the unused end of the stack. This lets wasm-opt fold small additions into load and store offsets.
     "--low-memory-unused",
-    // Propagates constants across functions and rebuilds the control flow, then runs two more optimisation rounds.
-    "--gufa",
-    "--flatten",
-    "--rereloop",
-    "-Oz",
-    "-Oz",
     // Skip the passes that deduplicate code or data, because gzip encodes the duplicates more cheaply.
     "--skip-pass=merge-similar-functions",
     "--skip-pass=local-cse",
     "--skip-pass=memory-packing",
 ];
 
-/// rustc's flags for `--small`.
-const SMALL_RUSTFLAGS: [&str; 6] = [
+/// rustc's flags for `--small`. The modules that use them share the builds of their dependencies.
+const SMALL_RUSTFLAGS: [&str; 5] = [
     // Keep copies as `memory.copy` for the `outline` pass. As inline loads and stores, their offsets would compress badly.
     "-Cllvm-args=-max-store-memcpy=1",
     // Scale up the inlining costs, so that LLVM's fixed bonus for single-caller functions equals about 20 instructions.
     "-Cllvm-args=-inline-instr-cost=700",
     "-Cllvm-args=-inline-call-penalty=3000",
     "-Cllvm-args=-inline-threshold=700",
-    // Static data follows the stack. A smaller stack moves it below 1 MiB, where its addresses encode in one byte less.
-    "-Clink-arg=-zstack-size=786432",
-    "--cfg=trilith_without_command_docs",
+    // Four times the default, as the `frames` pass may enlarge frames that much. Unused pages take no memory.
+    "-Clink-arg=-zstack-size=4194304",
 ];
 
-const USAGE: &str =
-    "usage: trilith-web-build OUT [--name NAME] [--features F] [--package P] [--small] [--quick]";
+const USAGE: &str = "usage: trilith-web-build compile|optimise OUT [--name NAME] [--features F] [--package P] [--small] [--quick]";
 
 struct Args {
     out: PathBuf,
@@ -91,16 +89,33 @@ struct Args {
     quick: bool,
 }
 
+impl Args {
+    fn module(&self) -> PathBuf {
+        self.out.join(format!("{}_bg.wasm", self.name))
+    }
+}
+
 fn main() -> Result<()> {
-    let args = parse_args()?;
+    let mut args = std::env::args().skip(1);
+    let step = args.next().ok_or(USAGE)?;
+    let args = parse_args(args)?;
     let web = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
         .ok_or("CARGO_MANIFEST_DIR has no parent directory")?;
-    let compiled = compile(&args, web)?;
+    match step.as_str() {
+        "compile" => generate_bindings(&args, &compile(&args, web)?),
+        "optimise" => optimise(&args, web),
+        _ => Err(USAGE.into()),
+    }
+}
+
+fn generate_bindings(args: &Args, compiled: &Path) -> Result<()> {
     fs::create_dir_all(&args.out)?;
-    let mut loaded = load(&compiled)?;
+    let mut loaded = load(compiled)?;
     if args.small {
         outline::outline_copies(&mut loaded)?;
+        // First, so that it finds every file name that only the removed panics use.
+        locations::simplify_locations(&mut loaded);
         async_panics::remove_panics(&mut loaded)?;
     }
     Bindgen::new()
@@ -110,22 +125,24 @@ fn main() -> Result<()> {
         .typescript(true)
         .omit_default_module_path(false)
         .generate(&args.out)?;
-    let module = args.out.join(format!("{}_bg.wasm", args.name));
-    if !args.quick {
-        let extra_flags: &[_] = if args.small { &SMALL_OPT_FLAGS } else { &[] };
-        optimise(&module, web, extra_flags)?;
-    }
-    if args.small {
-        let wasm = frames::shorten_epilogues(&fs::read(&module)?)?;
-        let wasm = locals::allocate_locals(&order::reorder_functions(&wasm)?)?;
-        wasmparser::validate(&wasm)?;
-        fs::write(&module, wasm)?;
-    }
-    print_sizes(&args, &module)
+    Ok(())
 }
 
-fn parse_args() -> Result<Args> {
-    let mut args = std::env::args().skip(1);
+fn optimise(args: &Args, web: &Path) -> Result<()> {
+    let module = args.module();
+    let small: &[_] = if args.small { &SMALL_OPT_FLAGS } else { &[] };
+    run_wasm_opt(&module, web, small)?;
+    if args.small {
+        let wasm = frames::unify_frames(&fs::read(&module)?)?;
+        let wasm = locals::allocate_locals(&order::reorder_functions(&wasm)?)?;
+        let features = WasmFeatures::default() | WasmFeatures::LEGACY_EXCEPTIONS;
+        Validator::new_with_features(features).validate_all(&wasm)?;
+        fs::write(&module, wasm)?;
+    }
+    print_sizes(args, &module)
+}
+
+fn parse_args(mut args: impl Iterator<Item = String>) -> Result<Args> {
     let mut parsed = Args {
         out: args.next().ok_or(USAGE)?.into(),
         name: "trilith".into(),
@@ -158,16 +175,16 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     command.args(["rustc", "--package", &args.package, "--lib"]);
     command.args(["--profile", profile, "--target=wasm32-unknown-unknown"]);
     command.arg("--message-format=json-render-diagnostics");
+    if let Some(features) = &args.features {
+        command.arg("--no-default-features");
+        command.arg(format!("--features={features}"));
+    }
     if args.small {
         // Cargo skips LTO for a crate that is also an rlib.
         command.arg("--crate-type=cdylib");
         let inherited = std::env::var("RUSTFLAGS").unwrap_or_default();
         let rustflags = format!("{inherited} {}", SMALL_RUSTFLAGS.join(" "));
         command.env("RUSTFLAGS", rustflags);
-    }
-    if let Some(features) = &args.features {
-        command.arg("--no-default-features");
-        command.arg(format!("--features={features}"));
     }
     let output = command.stderr(std::process::Stdio::inherit()).output()?;
     if !output.status.success() {
@@ -196,7 +213,7 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
     Ok(module)
 }
 
-fn optimise(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
+fn run_wasm_opt(module: &Path, web: &Path, extra_flags: &[&str]) -> Result<()> {
     let before = fs::metadata(module)?.len();
     let tool = web.join("node_modules/binaryen/bin/wasm-opt");
     if !tool.exists() {

@@ -41,6 +41,9 @@ fn masked_body(function: &Function<'_>) -> Result<Vec<u8>> {
     const FRAME_POINTER: u32 = 126;
     const OTHER_LOCAL: u32 = 127;
     let mut code = function.decode()?;
+    if code.catches_exceptions() {
+        return Ok(function.body.as_bytes().to_vec());
+    }
     for range in live_ranges(&code)? {
         let index = match range.initial_value {
             InitialValue::Parameter(index) => index,

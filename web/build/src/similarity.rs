@@ -7,7 +7,7 @@ const NGRAM_BYTES: [usize; 2] = [4, 8];
 /// Substrings shared by more functions than this are ignored: they occur in every window anyway.
 const MAX_FUNCTIONS_PER_NGRAM: usize = 300;
 /// Somewhat less than gzip's window, because near matches take fewer bits.
-const WINDOW_BYTES: usize = 28_000;
+const WINDOW_BYTES: usize = 31_000;
 
 /// Returns the indexes of `bodies`, greedily ordered by similarity.
 pub fn order(bodies: &[Vec<u8>]) -> Vec<usize> {
@@ -57,7 +57,7 @@ impl Window {
         for group in groups.filter(|group| (2..=MAX_FUNCTIONS_PER_NGRAM).contains(&group.len())) {
             let functions: Vec<_> = group.iter().map(|&(_, function)| function).collect();
             // Rare substrings weigh more, because they have fewer other chances of a match.
-            let weight = (1_000_000 / functions.len() as i64).isqrt();
+            let weight = (1_000_000_000_000 / functions.len() as i64).isqrt().isqrt();
             for &function in &functions {
                 max_scores[function] += weight;
                 ngrams_of[function].push(ngrams.len());
