@@ -2,7 +2,7 @@
 // and never touches a build that is optimised and current: other tests may be reading it.
 import { cp, rm } from 'node:fs/promises';
 import path from 'node:path';
-import { copyToTerminal, log, WEB } from './progress.mjs';
+import { copyToConsole, log, WEB } from './progress.mjs';
 import { ensureNodeModules, ensureRust, npm } from './tools.mjs';
 import { buildTs, tsStamp } from './ts.mjs';
 import { buildWasm, wasmStamp } from './wasm.mjs';
@@ -10,7 +10,7 @@ import { buildWasm, wasmStamp } from './wasm.mjs';
 const ROOT = path.resolve(WEB, '..');
 
 const ensureBuilt = async () => {
-  copyToTerminal();
+  copyToConsole();
   if (!wasmStamp.isCurrent()) {
     log('building the optimised package from source, which takes several minutes');
     await ensureRust();

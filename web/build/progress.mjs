@@ -1,8 +1,10 @@
 // Runs the build's commands and shows their progress. Never writes to standard output, which `npm pack --json` owns.
 import { spawn } from 'node:child_process';
-import { constants, openSync, writeSync } from 'node:fs';
+import { writeSync } from 'node:fs';
 import { createInterface } from 'node:readline';
+import { isatty } from 'node:tty';
 import { fileURLToPath } from 'node:url';
+import { openConsole } from './console.mjs';
 
 /** The package's directory, where commands run. */
 export const WEB = fileURLToPath(new URL('../', import.meta.url));
@@ -15,26 +17,21 @@ const CLEAR_LINE = '\r\x1b[K';
 /** A failure whose message is all that the user needs. */
 export class BuildError extends Error {}
 
-/** The descriptor of the terminal, if output is copied there. */
-let terminal;
+/** The descriptor to which output is copied, if any. */
+let copy;
 
-/** Copies all later output to the controlling terminal: npm shows that of a dependency's scripts only if they fail. */
-export const copyToTerminal = () => {
-  if (process.stderr.isTTY || process.env.npm_config_loglevel === 'silent') return;
-  try {
-    terminal = openSync(process.platform === 'win32' ? '\\\\.\\CONOUT$' : '/dev/tty', constants.O_WRONLY);
-  } catch {
-    // There is none, as in CI.
-  }
+/** Copies all later output to where the user sees it, even if npm hides this script's. */
+export const copyToConsole = () => {
+  copy = openConsole();
 };
 
 const print = (line) => {
   console.error(line);
   try {
-    if (terminal !== undefined) writeSync(terminal, `${CLEAR_LINE}${line}\n`);
+    if (copy !== undefined) writeSync(copy, `${isatty(copy) ? CLEAR_LINE : ''}${line}\n`);
   } catch {
     // A closed terminal is no reason to fail the build.
-    terminal = undefined;
+    copy = undefined;
   }
 };
 

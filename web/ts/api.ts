@@ -2,7 +2,7 @@
 export type { Codec, CodecName, Key } from './store/codec.js';
 export type { Abortable } from './store/abort.js';
 export type { ImportResult, Stats } from './engine/calls.js';
-export type { WasmSource } from './engine/instance.js';
+export type { WasmSource } from './engine/module.js';
 export type { Destroy, Open } from './open.js';
 export type { ErrorCode, ErrorReason } from './store/errors.js';
 export type { Durability, OpenOptions, StorageName } from './store/options.js';

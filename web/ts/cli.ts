@@ -1,12 +1,11 @@
 #!/usr/bin/env node
 // `npx trilith`: a Redis server on loopback.
-import { readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { node } from './platform/node.js';
+import { packageVersion } from './assets/version.js';
 import { create, type Config } from './redis/create.js';
 import { Engine } from './redis/engine.js';
 import { listen } from './redis/listen.js';
-import { redisWasmUrl } from './redis/wasm-url.js';
+import { nodeServer } from './redis/node.js';
 import type { Durability } from './store/options.js';
 
 const USAGE = `Starts a Redis-compatible server on 127.0.0.1.
@@ -66,19 +65,15 @@ const parse = (): Settings | 'help' | 'version' => {
   };
 };
 
-const version = async (): Promise<string> => {
-  return (JSON.parse(await readFile(new URL('../package.json', import.meta.url), 'utf8')) as { version: string }).version;
-};
-
 const serve = async ({ port, data, password, ...options }: Settings): Promise<void> => {
   let engine: Engine | undefined;
   const open = async ({ platform, settings }: Config): Promise<Engine> => (engine = await Engine.open(platform, settings));
-  const server = await create({ ...node, wasm: redisWasmUrl }, data, options, open, listen);
+  const server = await create(nodeServer, data, options, open, listen);
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void server.close());
   try {
     if (password !== undefined) await engine?.setPassword(password);
     const address = await server.listen(port);
-    console.log(`Trilith ${await version()} is ready for Redis clients on ${address.host}:${address.port}.
+    console.log(`Trilith ${packageVersion()} is ready for Redis clients on ${address.host}:${address.port}.
   data     ${data === undefined ? 'in memory, lost at exit' : `${data} (appendfsync ${options.durability})`}
   url      ${address.url}
   stop     Ctrl-C`);
@@ -96,8 +91,8 @@ const report = (error: unknown, status: number, advice = ''): void => {
 try {
   const settings = parse();
   if (settings === 'help') console.log(USAGE);
-  else if (settings === 'version') console.log(`trilith ${await version()}`);
-  else await serve(settings).catch((error: unknown) => { report(error, 1); });
+  else if (settings === 'version') console.log(`trilith ${packageVersion()}`);
+  else serve(settings).catch((error: unknown) => { report(error, 1); });
 } catch (error) {
   report(error, 2, '\nRun `npx trilith --help` for the options.');
 }

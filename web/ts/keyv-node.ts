@@ -12,6 +12,7 @@ export class KeyvTrilith extends KeyvAdapter {
    * @param options Options for `open`. Ignored if `store` is already open.
    */
   constructor(store: string | Store<unknown>, options: KeyvTrilithOptions = {}) {
-    super((name, more) => open(name, more), store, options);
+    // Each Keyv namespace has its own adapter. Stores in memory stay separate, as their name is not a location.
+    super((name, more) => open(name, { ...more, shared: more.shared ?? more.storage !== 'memory' }), store, options);
   }
 }

@@ -2,18 +2,20 @@
 //
 //     Store (keys, values)  ->  Gathered (calls of one turn)  ->  a Backend:
 //       Session              the engine in this realm
-//       RemoteBackend        the same in a worker
+//       SharedStoreBackend   the same, shared with other stores of this realm
+//       RemoteBackend        the engine in a worker
 //       TabsBackend          in whichever tab or worker owns the store
 //       ResumableBackend     one of the last two, released while the page is frozen
 import type { Backend } from './engine/calls.js';
 import { Engine } from './engine/engine.js';
-import { moduleOf } from './engine/instance.js';
+import { moduleOf } from './engine/module.js';
 import { Ownership } from './engine/ownership.js';
 import { ownSession } from './engine/session.js';
-import { settingsOf, storeOptionsOf } from './engine/settings.js';
+import { settingsOf, sharedNameOf, storeOptionsOf } from './engine/settings.js';
 import type { Platform } from './platform/platform.js';
 import { inWorker } from './remote/in-worker.js';
 import { forWorker } from './remote/start-worker.js';
+import { SharedStoreBackend } from './sharing/store.js';
 import { unlessAborted } from './store/abort.js';
 import { codecOf, Text } from './store/codec.js';
 import { TrilithError } from './store/errors.js';
@@ -80,7 +82,7 @@ export interface Destroy {
 export const openEngine = async (platform: Platform, settings: EngineSettings): Promise<Engine> => {
   const ownership = new Ownership(settings.identity);
   return Engine.open({
-    module: await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address)),
+    module: await moduleOf(settings.wasm, platform),
     storeOptions: (releases) => storeOptionsOf(platform, settings, ownership, releases),
     ownership,
     isKept: settings.storage !== 'memory',
@@ -92,6 +94,7 @@ export const openEngine = async (platform: Platform, settings: EngineSettings): 
 export const openHere = async (platform: Platform, settings: EngineSettings, watches: Listening, signal?: AbortSignal): Promise<Backend> => {
   const engine = (identity?: string): Promise<Engine> => openEngine(platform, { ...settings, identity });
   if (settings.shared && canShare()) return TabsBackend.open(settings, engine, watches, signal);
+  if (settings.sharedInProcess) return SharedStoreBackend.open(sharedNameOf(platform, settings), settings.durability, engine, watches);
   return ownSession(await engine(), watches);
 };
 

@@ -1,13 +1,12 @@
 // A Redis server in Node.
-import { node } from './platform/node.js';
 import { create } from './redis/create.js';
 import { Engine } from './redis/engine.js';
 import { listen } from './redis/listen.js';
+import { nodeServer } from './redis/node.js';
 import type { CreateServer } from './redis/options.js';
-import { redisWasmUrl } from './redis/wasm-url.js';
 
 export * from './redis/api.js';
 
 /** Starts a server, with its data in the directory `name`, or without a name in memory. */
 export const createServer: CreateServer = (name, options = {}) =>
-  create({ ...node, wasm: redisWasmUrl }, name, options, ({ platform, settings }) => Engine.open(platform, settings), listen);
+  create(nodeServer, name, options, ({ platform, settings }) => Engine.open(platform, settings), listen);

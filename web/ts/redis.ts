@@ -1,4 +1,5 @@
 // A Redis server in a browser.
+import { redisWorker } from './assets/redis-worker.js';
 import { create } from './redis/create.js';
 import type { CreateServer } from './redis/options.js';
 import { realm } from './redis/realm.js';
@@ -6,8 +7,5 @@ import { openBackend } from './redis/remote/open.js';
 
 export * from './redis/api.js';
 
-// Bundlers look for this exact expression.
-const worker = (): Worker => new Worker(new URL('./redis-worker.js', import.meta.url), { type: 'module', name: 'trilith-redis' });
-
 /** Starts a server, with its data in the store `name`, or without a name in memory. Tabs share the server of a name. */
-export const createServer: CreateServer = (name, options = {}) => create({ ...realm, worker }, name, options, openBackend);
+export const createServer: CreateServer = (name, options = {}) => create({ ...realm, worker: redisWorker }, name, options, openBackend);

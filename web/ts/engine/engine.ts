@@ -2,7 +2,7 @@
 // rebuilt from the module and from what was written; what was under way then is rejected, as it is never answered.
 // When its storage is lost, it stops for good.
 import type { WasmMemory, WasmModule } from '../platform/globals.js';
-import { sleep } from '../platform/timers.js';
+import { elapsedMs, queueMicrotask, sleep } from '../platform/timers.js';
 import type { Store, StoreOptions } from '../wasm/types.js';
 import { makeInstance, type Instance } from '../wasm/instance.js';
 import { TrilithError } from '../store/errors.js';
@@ -91,13 +91,18 @@ export class Engine {
     return this.#generation;
   }
 
+  /** Whether it has failed for good. */
+  get isBroken(): boolean {
+    return this.#state.is === 'broken';
+  }
+
   /** The memory of the instance. */
   get memory(): WasmMemory | undefined {
     return this.#state.is === 'open' ? this.#state.running.loaded.memory : undefined;
   }
 
   #begin(patienceMs: number): Promise<void> {
-    const done = this.#open(performance.now() + patienceMs);
+    const done = this.#open(elapsedMs() + patienceMs);
     this.#state = { is: 'opening', done };
     // Whoever waits for it hears of it.
     done.catch(() => {});
@@ -118,7 +123,7 @@ export class Engine {
       } catch (error) {
         const failure = this.ownership.error ?? TrilithError.from(error);
         const isPassing = failure.code === 'locked' && failure.reason === undefined;
-        if (!isPassing || performance.now() > until) {
+        if (!isPassing || elapsedMs() > until) {
           if (this.#state.is === 'opening') this.#state = { is: 'broken', error: failure };
           throw failure;
         }

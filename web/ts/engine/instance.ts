@@ -1,9 +1,8 @@
 // An instance of a wasm module. Each store has its own, so that one that panics takes no other with it.
+import { builtin, TextDecoder, TextEncoder } from '../platform/builtins.js';
 import type { WasmExports, WasmMemory, WasmModule } from '../platform/globals.js';
+import { clearInterval, clearTimeout, elapsedMs, nextTurn, queueMicrotask, setInterval, setTimeout, sleep } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
-
-/** A source for the WebAssembly module: a URL (or a path, in Node), its bytes, a `Response`, or a compiled module. */
-export type WasmSource = string | URL | ArrayBuffer | Uint8Array | Response | WasmModule;
 
 /** What the engine may call into from outside a call of ours: tasks, timers, events, finalisers. */
 const ENTERED = /closures_____invoke|closure_destroy|destroy_closure|_free$/;
@@ -17,7 +16,7 @@ interface AnyInstance {
   onPanic(callback: (message: string) => void): void;
 }
 
-export type MakeInstance<I> = (guarded: (exports: WasmExports) => WasmExports) => I;
+export type MakeInstance<I> = (guarded: (exports: WasmExports) => WasmExports, globals: object) => I;
 
 export interface Loaded<I> {
   instance: I;
@@ -38,61 +37,34 @@ const inRoom = async <T>(make: () => Promise<T>): Promise<T> => {
       if (!(cause instanceof RangeError && /memory/i.test(cause.message))) throw cause;
       if (pauseMs > ROOM_PATIENCE_MS / 2) throw new TrilithError('failed', cause.message, { reason: 'memory', cause });
     }
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+    await sleep(pauseMs);
   }
 };
 
 const isTrap = (error: unknown): boolean =>
   error instanceof WebAssembly.RuntimeError || (error instanceof RangeError && /call stack/i.test(error.message));
 
-const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WasmModule> => {
-  if (source instanceof WebAssembly.Module) return source;
-  // Checked first, as Node loads its HTTP client when `Response` is read.
-  if (ArrayBuffer.isView(source)) return WebAssembly.compile(source as BufferSource);
-  if (!(typeof Response === 'function' && source instanceof Response)) return WebAssembly.compile(source as BufferSource);
-  if (!source.ok) throw new Error(`${source.url} returned HTTP ${source.status}`);
-  const isTyped = source.headers.get('content-type')?.startsWith('application/wasm') ?? false;
-  // A page that resumes needs the response again.
-  const response = source.clone();
-  return isTyped ? WebAssembly.compileStreaming(response) : WebAssembly.compile(await response.arrayBuffer());
-};
+/** What the glue code uses in place of globals that a test environment may fake or lack. Keys expire by the application's `Date`. */
+const glueGlobals = (): object => ({
+  Date: { now: (): number => Date.now() },
+  performance: { now: elapsedMs },
+  setTimeout,
+  clearTimeout,
+  setInterval,
+  clearInterval,
+  setImmediate: nextTurn,
+  queueMicrotask,
+  MessageChannel: builtin('MessageChannel', 'worker_threads'),
+  TextEncoder,
+  TextDecoder,
+});
 
-type Read = (address: string | URL) => Promise<Response | Uint8Array>;
-
-/** By their addresses: compiling takes longer than anything else that opening a store does. */
-const compiled = new Map<string, Promise<WasmModule>>();
-
-const moduleAt = (address: string | URL, read: Read): Promise<WasmModule> => {
-  const known = compiled.get(String(address));
-  if (known) return known;
-  const module = read(address).then(compile);
-  compiled.set(String(address), module);
-  // The next to ask tries again.
-  module.catch(() => compiled.delete(String(address)));
-  return module;
-};
-
-/**
- * The compiled module.
- *
- * @throws {TrilithError} `failed`
- */
-export const moduleOf = async (source: WasmSource, read: Read): Promise<WasmModule> => {
-  try {
-    return await (typeof source === 'string' || source instanceof URL ? moduleAt(source, read) : compile(source));
-  } catch (cause) {
-    const what = source instanceof URL || typeof source === 'string' ? ` from ${source}` : '';
-    const said = cause instanceof Error ? cause.message : String(cause);
-    const message = `cannot load the WebAssembly module${what} (${said}); set options.wasm to its location`;
-    throw new TrilithError('failed', message, { cause });
-  }
-};
-
-/** A fresh instance. `onEnd` is told once if it panics or traps; nothing of it may be called from then on. */
+/** Creates an instance. `onEnd` is called once if it panics or traps, which ends it. `clock` replaces the globals for time. */
 export const instantiate = async <I extends AnyInstance>(
   makeInstance: MakeInstance<I>,
   module: WasmModule,
   onEnd: (message: string) => void,
+  clock?: object,
 ): Promise<Loaded<I>> => {
   let ended = false;
   const end = (message: string): void => {
@@ -123,7 +95,7 @@ export const instantiate = async <I extends AnyInstance>(
     return all;
   };
   return inRoom(async () => {
-    const instance = makeInstance(guarded);
+    const instance = makeInstance(guarded, { ...glueGlobals(), ...clock });
     const { memory } = await instance.default({ module_or_path: module });
     instance.onPanic(end);
     return { instance, memory, end };

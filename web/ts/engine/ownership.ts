@@ -10,7 +10,7 @@ export class Ownership {
   /** Distinguishes the storage from a later one of the same name. If set before opening, no other is opened or created. */
   identity: string | undefined;
   /** Set by a storage that gets no event when it is deleted, and has to check. It may call `hold` or `lose`. */
-  beforeCall: (() => void) | undefined;
+  beforeCall: ((isUrgent?: boolean) => void) | undefined;
   /** Resolves with the cause when the storage is lost. */
   readonly lost: Promise<TrilithError>;
   #onLost!: (error: TrilithError) => void;
@@ -74,6 +74,12 @@ export class Ownership {
   afterCheck(call: () => void): void {
     if (this.mustWait()) this.#held.push(call);
     else call();
+  }
+
+  /** Like `confirm`, but does not rely on a recent check. */
+  verify(): Promise<boolean> {
+    this.beforeCall?.(true);
+    return this.confirm();
   }
 
   /** Resolves to whether the engine still owns the storage. */

@@ -23,10 +23,15 @@ export const settingsOf = (platform: Platform, name: string, options: OpenOption
   checkChoice('keys', options.keys, ['string', 'bytes']);
   checkChoice('shared', options.shared, [true, false]);
   if (typeof options.worker !== 'function') checkChoice('worker', options.worker, [true, false]);
-  const shared = storage !== 'memory' && storage !== 'files' && (options.shared ?? true);
+  const isInBrowser = storage !== 'memory' && storage !== 'files';
+  const [shared, sharedInProcess] = [isInBrowser && options.shared !== false, !isInBrowser && options.shared === true];
   const openTimeoutMs = options.openTimeoutMs ?? OPEN_TIMEOUT_MS;
-  return { name, storage, durability, shared, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
+  return { name, storage, durability, shared, sharedInProcess, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
 };
+
+/** The name under which an engine is shared within a process. */
+export const sharedNameOf = (platform: Platform, { name, storage }: EngineSettings): string =>
+  `${storage} ${storage === 'memory' ? name : platform.canonicalize(name)}`;
 
 const defined = <T extends object>(options: T): { [P in keyof T]?: Exclude<T[P], undefined> } =>
   Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;

@@ -5,6 +5,7 @@
 import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import * as path from 'node:path';
+import { clearInterval, elapsedMs, setInterval } from '../platform/timers.js';
 
 const LOCK = 'LOCK';
 const NOTE = 'LOCK.node';
@@ -81,6 +82,7 @@ const isAlive = (pid: number) => {
 
 export class Lock {
   readonly #directory: string;
+  readonly #advice: string;
   /** The file LOCK. */
   readonly #handle: number;
   /** What LOCK.node says of this holder. */
@@ -89,9 +91,10 @@ export class Lock {
   #signs: NodeJS.Timeout | undefined;
   #signedAt = 0;
 
-  /** Takes the lock of the store in `directory`. Throws with the code ELOCKED if another has it. */
-  constructor(directory: string) {
+  /** Takes the lock of the store in `directory`. Throws with the code ELOCKED if another has it; `advice` is added if that is this process. */
+  constructor(directory: string, advice = '') {
     this.#directory = directory;
+    this.#advice = advice;
     const held = this.#open();
     this.#handle = held.handle;
     try {
@@ -130,7 +133,7 @@ export class Lock {
   }
 
   #taken(pid: string | undefined) {
-    const holder = !pid ? 'another process' : Number(pid) === process.pid ? 'this process' : `process ${pid}`;
+    const holder = !pid ? 'another process' : Number(pid) === process.pid ? `this process${this.#advice}` : `process ${pid}`;
     return Object.assign(new Error(`${this.#directory} is open in ${holder}`), { code: 'ELOCKED' });
   }
 
@@ -224,7 +227,7 @@ export class Lock {
     const file = this.#path(NOTE);
     const read = () => orMissing(() => fs.readFileSync(file, 'latin1'));
     let note = read();
-    for (const end = Date.now() + UNFINISHED_MS; note !== undefined && !note.endsWith('\n') && Date.now() < end; note = read()) pause(5);
+    for (const end = elapsedMs() + UNFINISHED_MS; note !== undefined && !note.endsWith('\n') && elapsedMs() < end; note = read()) pause(5);
     if (note === undefined) return;
     const [pid = '', began, , where = ''] = note.trimEnd().split(' ');
     if (where === '' || where === LOCKED_TOO || where === numberedIn()) {

@@ -10,6 +10,7 @@ import { DirectoryGuard } from './node-guard.js';
 const META = 'META';
 const META_NEW = 'META.new';
 const ARCHIVE_DEPTH_MAX = 4;
+const SHARING_ADVICE = ' (callers in one thread can share it if each passes the option shared: true)';
 
 /** The errors of a file system that cannot sync directories. */
 const SYNC_UNSUPPORTED = ['EINVAL', 'ENOSYS', 'ENOTSUP'];
@@ -74,7 +75,7 @@ export class NodeFiles implements FileHost {
 
   load(): FileHostContents {
     makeDirectory(this.#directory);
-    this.#lock = new Lock(this.#directory);
+    this.#lock = new Lock(this.#directory, SHARING_ADVICE);
     try {
       // Windows neither deletes nor moves a directory with an open file.
       if (process.platform !== 'win32') this.#guard = new DirectoryGuard(this.#directory, this.#lock.file, this.#ownership);

@@ -38,9 +38,10 @@ export class DirectoryGuard {
     this.#lockFile = lockFile;
     this.#ownership = ownership;
     // A loop of awaited calls can keep timers from running, and an idle store makes no calls.
-    const poll = (): void => {
+    const poll = (isUrgent = false): void => {
       try {
-        this.checkIfDue();
+        if (isUrgent) this.check();
+        else this.checkIfDue();
       } catch {
         // A loss has been reported, and the next write meets any other error again.
       }

@@ -1,4 +1,5 @@
 // Deletes a store in IndexedDB or in the origin's private files. Needs neither the wasm module nor a store that opens.
+import { clearTimeout, elapsedMs, setTimeout } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { namesOf, serverNamesOf } from '../tabs/protocol.js';
@@ -62,13 +63,13 @@ const destroyDatabase = async ({ name, openTimeoutMs }: EngineSettings): Promise
 
 /** An open store holds its file LOCK~0, which then cannot be removed. */
 const removeLock = async (directory: FileSystemDirectoryHandle, name: string): Promise<void> => {
-  for (const until = performance.now() + RELEASE_MS; ; ) {
+  for (const until = elapsedMs() + RELEASE_MS; ; ) {
     try {
       return await directory.removeEntry('LOCK~0');
     } catch (error) {
       if (isNamed(error, 'NotFoundError')) return;
       if (!isNamed(error, 'NoModificationAllowedError')) throw error;
-      if (performance.now() > until) throw inUse(name);
+      if (elapsedMs() > until) throw inUse(name);
     }
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }

@@ -2,6 +2,7 @@
 //
 // For Keyv 5 and 6. Times to live are durations, as Keyv 5 has them: Keyv 6 makes durations of its moments for a store that
 // does not say that it takes moments.
+import { Opaque } from '../store/opaque.js';
 import type { OpenOptions } from '../store/options.js';
 import type { BatchStep, Store } from '../store/store.js';
 
@@ -22,7 +23,7 @@ const SEPARATOR = '\0';
 const CLEARED_AT_ONCE = 1000;
 
 /** The base class of `KeyvTrilith`. */
-export class KeyvAdapter implements AsyncDisposable {
+export class KeyvAdapter extends Opaque implements AsyncDisposable {
   /** The namespace, set by Keyv. Keys are stored as namespace, NUL, key. */
   namespace: string | undefined;
   /** For Keyv 5, which enables `iterator()` only for adapters that declare a dialect it knows. */
@@ -35,6 +36,7 @@ export class KeyvAdapter implements AsyncDisposable {
 
   /** @internal */
   constructor(openStore: OpenValues, given: string | Store<unknown>, options: KeyvTrilithOptions) {
+    super();
     this.#openStore = openStore;
     this.#given = given;
     this.#options = options;

@@ -75,6 +75,11 @@ export class LevelDatabase<K = string, V = string> extends AbstractLevel<Uint8Ar
     this.#options = store ?? {};
   }
 
+  /** Keeps Vue from wrapping it in a proxy, as `Opaque` does. */
+  get [Symbol.toStringTag](): string {
+    return 'Trilith';
+  }
+
   /** The name of the store. In Node, the path of its data directory. */
   get location(): string {
     return this.#location;

@@ -1,9 +1,6 @@
 // Browsers, and whatever is like them.
+import { storeWorker } from '../assets/store-worker.js';
 import type { Platform } from './platform.js';
 import { realm } from './realm.js';
 
-export const browser: Platform = {
-  ...realm,
-  // Bundlers look for these very words.
-  worker: () => new Worker(new URL('../worker.js', import.meta.url), { type: 'module', name: 'trilith' }),
-};
+export const browser: Platform = { ...realm, worker: storeWorker };

@@ -1,4 +1,5 @@
 // What a page has, whether or not this package's files lie beside it.
+import { readUrl } from '../engine/module.js';
 import { OpfsFiles } from '../host/opfs.js';
 import { destroyInOrigin } from '../host/origin-destroy.js';
 import type { Platform } from './platform.js';
@@ -15,8 +16,9 @@ export const page: Omit<Platform, 'wasm' | 'worker'> = {
   storages: ['indexeddb', 'opfs', 'memory'],
   files: ({ name }, ownership) => new OpfsFiles(name, ownership),
   resolve: (name) => name,
+  canonicalize: (name) => name,
   destroy: destroyInOrigin,
-  read: (address) => fetch(address),
+  read: readUrl,
   persist: async () => {
     if (typeof navigator === 'undefined' || !('storage' in navigator)) return false;
     // Workers may look, and not ask.

@@ -1,11 +1,11 @@
 // What differs between a browser and Node. Nothing of it is touched before a store is opened.
 import type { FileHost } from '../wasm/types.js';
 import type { EngineSettings, StorageName } from '../store/options.js';
-import type { WasmSource } from '../engine/instance.js';
+import type { ModuleLoader } from '../engine/module.js';
 import type { Ownership } from '../engine/ownership.js';
 import type { WebWorker } from './globals.js';
 
-export interface Platform {
+export interface Platform extends ModuleLoader {
   /** Where a store lies if nothing is said. */
   defaultStorage(): StorageName;
   /** Whether this storage is kept, and can be reached from here. */
@@ -14,11 +14,10 @@ export interface Platform {
   files(settings: EngineSettings, ownership: Ownership): FileHost;
   /** A name for the same store that does not depend on the working directory. */
   resolve(name: string): string;
+  /** The one name of a store that may have several, for example through symbolic links. */
+  canonicalize(name: string): string;
   /** Deletes a store from a storage other than memory, unless it is open. */
   destroy(settings: EngineSettings): Promise<void>;
-  /** Where the wasm module is. */
-  wasm(): WasmSource;
-  read(address: string | URL): Promise<Response | Uint8Array>;
   /** Asks that what is stored be kept when room is short; whether it is. */
   persist(): Promise<boolean>;
   /** A worker that runs stores; none where there are no workers. */

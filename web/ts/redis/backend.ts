@@ -44,6 +44,9 @@ export interface Backend {
   advanceClock(ms: number): Promise<void>;
   /** Sets the port that INFO reports. */
   setPort?(port: number): void;
+  countBlockedClients?(): number;
+  /** Resolves to false if it has lost its storage, or has begun to close. */
+  isServing?(): Promise<boolean>;
   /** Begins to close it. */
   stop(): void;
   /** Settles once it has closed, also by SHUTDOWN. Rejects if it has failed. */

@@ -1,27 +1,10 @@
 // The time as a server's module sees it. Its glue code uses these functions in place of the globals.
 //
-// Timers are captured on import, so that a test's fake timers cannot stall the server. `Date.now` is not: keys expire by
-// the same clock that the application reads.
-import { clearInterval, clearTimeout, elapsedMs, keepsAlive, queueMicrotask, setInterval, setTimeout, type TimerHandle } from '../platform/timers.js';
-
-const { setImmediate } = globalThis;
-
-/** Calls `callback` after the event loop has polled for I/O. */
-const nextTurn = (callback: () => void): void => {
-  if (typeof setImmediate === 'function') {
-    setImmediate(callback);
-    return;
-  }
-  // Timers would be throttled in a hidden tab.
-  const { port1, port2 } = new MessageChannel();
-  port1.onmessage = () => {
-    port1.close();
-    callback();
-  };
-  port2.postMessage(undefined);
-};
-
-export { clearInterval, clearTimeout, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval, setTimeout };
+// Its timers are real, so that a test's fake timers cannot stall the server. What clients observe follows a fake `Date`:
+// keys expire, and blocking commands time out, by the same clock that the application reads.
+import { hasTestFileEnded } from '../platform/jest.js';
+import { clearInterval, clearTimeout, elapsedMs, keepsAlive, setInterval, setTimeout, type TimerHandle } from '../platform/timers.js';
+import { FakeTime } from './fake-time.js';
 
 interface Timer {
   dueMs: number;
@@ -29,6 +12,7 @@ interface Timer {
 }
 
 export class Clock {
+  readonly fakeTime = new FakeTime();
   #offsetMs = 0;
   readonly #timers = new Map<Timer, TimerHandle>();
   readonly #intervals = new Set<TimerHandle>();
@@ -37,7 +21,15 @@ export class Clock {
     Date: { now: (): number => Date.now() + this.#offsetMs },
     performance: { now: (): number => this.#now() },
     setTimeout: (callback: () => void, ms: number): Timer => this.#arm({ dueMs: this.#now() + ms, callback }),
-    clearTimeout: (timer: Timer): void => { this.#cancel(timer); },
+    setClientTimeout: (callback: () => void, ms: number): Timer => {
+      const timer = this.#arm({ dueMs: this.#now() + ms, callback });
+      this.fakeTime.watch(timer, ms, callback);
+      return timer;
+    },
+    clearTimeout: (timer: Timer): void => {
+      this.#cancel(timer);
+      this.fakeTime.unwatch(timer);
+    },
     setInterval: (callback: () => void, ms: number): TimerHandle => {
       const handle = setInterval(callback, ms);
       this.#intervals.add(handle);
@@ -47,8 +39,6 @@ export class Clock {
       this.#intervals.delete(handle);
       clearInterval(handle);
     },
-    setImmediate,
-    queueMicrotask,
   };
 
   /** Moves both clocks forward, and fires the timers that are then due. */
@@ -63,7 +53,10 @@ export class Clock {
 
   /** Cancels all timers, which would keep the instance from being collected. */
   stop(): void {
-    for (const timer of this.#timers.keys()) this.#cancel(timer);
+    for (const timer of this.#timers.keys()) {
+      this.#cancel(timer);
+      this.fakeTime.unwatch(timer);
+    }
     for (const handle of this.#intervals) clearInterval(handle);
   }
 
@@ -73,8 +66,14 @@ export class Clock {
 
   #arm(timer: Timer): Timer {
     const fire = (): void => {
+      if (hasTestFileEnded()) {
+        this.stop();
+        return;
+      }
       this.#timers.delete(timer);
       timer.callback();
+      // The server's ticks come here many times a second.
+      this.fakeTime.poll();
     };
     const handle = setTimeout(fire, Math.max(0, Math.round(timer.dueMs - this.#now())));
     keepsAlive(handle, false);

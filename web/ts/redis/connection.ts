@@ -1,9 +1,11 @@
 // An in-process client. The commands of one turn are sent together, as a pipeline.
+import { clearInterval, keepsAlive, queueMicrotask, setInterval } from '../platform/timers.js';
 import { checkProperties } from '../store/arguments.js';
 import { isStorageLoss, TrilithError } from '../store/errors.js';
+import { Opaque } from '../store/opaque.js';
 import type { Backend, Link } from './backend.js';
-import { clearInterval, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval } from './clock.js';
 import { checkSupported, fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
+import { Pacer } from './pacer.js';
 import { ReplyParser, textOf, type BytesReply, type Reply } from './reply.js';
 import { RequestBuffer, type Argument } from './request.js';
 
@@ -37,11 +39,8 @@ interface Call {
   next: Call | undefined;
 }
 
-/** A loop of awaited calls runs in microtasks. It lets timers and I/O run this often. */
-const YIELD_INTERVAL_MS = 10;
-
 /** A connection with its own transaction, database, user and subscriptions. */
-export class Connection {
+export class Connection extends Opaque {
   readonly #link: Link;
   readonly #options: ConnectOptions;
   readonly #requests = new RequestBuffer();
@@ -56,7 +55,7 @@ export class Connection {
   readonly #channels = new Map<string, Set<string>>();
   /** Keeps Node alive while a call waits. */
   readonly #timer;
-  #yieldedAtMs = elapsedMs();
+  readonly #pacer = new Pacer();
   #isOpen = true;
   /** Set if it has ended because the server lost its storage. */
   #loss: TrilithError | undefined;
@@ -64,6 +63,7 @@ export class Connection {
 
   /** @internal */
   constructor(backend: Backend, options: ConnectOptions) {
+    super();
     checkProperties(options, ['onMessage', 'onClose'], 'options');
     this.#options = options;
     this.#timer = setInterval(() => {}, 2 ** 31 - 1);
@@ -149,7 +149,6 @@ export class Connection {
     });
   }
 
-  /** Replies are delayed to yield, and not requests, so that connections keep the order in which they have sent. */
   #read(bytes: Uint8Array): boolean {
     try {
       this.#parser.feed(bytes);
@@ -158,12 +157,7 @@ export class Connection {
       this.#fail(`cannot decode a reply (${String(error)})`);
       this.#link.destroy();
     }
-    if (elapsedMs() - this.#yieldedAtMs < YIELD_INTERVAL_MS) return true;
-    nextTurn(() => {
-      this.#yieldedAtMs = elapsedMs();
-      this.#link.resume();
-    });
-    return false;
+    return this.#pacer.mayContinue(() => { this.#link.resume(); });
   }
 
   #settle(reply: unknown): void {

@@ -1,15 +1,17 @@
 // A server in this realm: an instance of the module, with its clock and its connections.
-import { instantiate, moduleOf } from '../engine/instance.js';
+import { instantiate } from '../engine/instance.js';
+import { moduleOf } from '../engine/module.js';
 import { Ownership } from '../engine/ownership.js';
 import { storeOptionsOf } from '../engine/settings.js';
 import type { Platform } from '../platform/platform.js';
+import { elapsedMs, nextTurn, queueMicrotask, setTimeout } from '../platform/timers.js';
 import { isTrilithError, TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { canShare } from '../tabs/election.js';
 import { makeInstance } from '../wasm-redis/instance.js';
 import type { Pipe, Server } from '../wasm-redis/types.js';
 import type { Backend, Link, LinkEvents, Peer } from './backend.js';
-import { Clock, elapsedMs, nextTurn, queueMicrotask, setTimeout } from './clock.js';
+import { Clock } from './clock.js';
 import { ReplyGate } from './reply-gate.js';
 
 /** The browser takes a moment to release the locks of a page or worker that has ended. */
@@ -71,7 +73,7 @@ export class Engine implements Backend {
   }
 
   static async #openOnce(platform: Platform, settings: EngineSettings, signal?: AbortSignal): Promise<Engine> {
-    const module = await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address));
+    const module = await moduleOf(settings.wasm, platform);
     const clock = new Clock();
     const ownership = new Ownership(settings.identity);
     const releases: (() => void)[] = [];
@@ -83,7 +85,7 @@ export class Engine implements Backend {
     const panic = new Promise<never>((_, reject) => (fail = reject));
     const onPanic = (message: string): void => { fail(new TrilithError('lost', `the server panicked (${message})`)); };
     try {
-      const { instance, end } = await instantiate((guarded) => makeInstance(guarded, clock.globals), module, onPanic);
+      const { instance, end } = await instantiate(makeInstance, module, onPanic, clock.globals);
       signal?.throwIfAborted();
       const name = settings.storage === 'memory' ? '' : platform.resolve(settings.name);
       const options = await storeOptionsOf(platform, settings, ownership, releases);
@@ -139,7 +141,7 @@ export class Engine implements Backend {
     this.#pipes.set(events, server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
     if (!this.#server) queueMicrotask(() => { this.#disconnectAll(this.ownership.error); });
     return {
-      write: (bytes) => { this.ownership.afterCheck(() => { withPipe((pipe) => { pipe.write(bytes); }); }); },
+      write: (bytes) => { this.#send(() => { withPipe((pipe) => { pipe.write(bytes); }); }); },
       end: () => { this.ownership.inOrder(() => { withPipe((pipe) => { pipe.end(); }); }); },
       resume,
       destroy: () => { this.ownership.inOrder(destroy); },
@@ -160,12 +162,34 @@ export class Engine implements Backend {
     await this.#server?.setPassword(password);
   }
 
+  async isServing(): Promise<boolean> {
+    return (await this.ownership.verify()) && this.#server?.isStopping() === false;
+  }
+
+  countBlockedClients(): number {
+    return this.#server?.countBlockedClients() ?? 0;
+  }
+
   setPort(port: number): void {
     this.#server?.setPort(port);
   }
 
   stop(): void {
     this.ownership.afterCheck(() => { if (!this.ownership.error) this.#server?.stop(); });
+  }
+
+  #send(write: () => void): void {
+    const { fakeTime } = this.#clock;
+    const dateMs = Date.now();
+    // Commands from before a move of a fake clock have to start their timeouts first, and those that it has passed to end.
+    if (fakeTime.hasMoved(dateMs) && !this.ownership.isInDoubt) {
+      fakeTime.poll();
+      nextTurn(this.ownership.hold());
+    }
+    this.ownership.afterCheck(() => {
+      fakeTime.recordCommand(dateMs);
+      write();
+    });
   }
 
   #disconnectAll(cause?: TrilithError): void {

@@ -1,9 +1,9 @@
 // Connects TCP clients to a server, in Node.
 import { once } from 'node:events';
 import { createServer, type AddressInfo, type Server as Listener, type Socket } from 'node:net';
+import { clearTimeout, setTimeout } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 import type { Backend } from './backend.js';
-import { clearTimeout, setTimeout } from './clock.js';
 import type { Listen } from './server.js';
 
 const HOST = '127.0.0.1';

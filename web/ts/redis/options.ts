@@ -30,5 +30,6 @@ export const serverSettingsOf = (platform: Platform, name: string | undefined, o
   checkProperties(options, [...STORE_OPTIONS, 'memoryBytes'], 'options');
   const { memoryBytes = DEFAULT_MEMORY_BYTES, storage = name === undefined ? 'memory' : undefined } = options;
   if (memoryBytes > MAX_MEMORY_BYTES) throw new TrilithError('invalid', `the memory budget must be at most 1 GiB, got ${memoryBytes} bytes`);
-  return settingsOf(platform, name ?? (storage === 'memory' ? storage : ''), { ...options, storage, memoryBytes });
+  const settings = settingsOf(platform, name ?? (storage === 'memory' ? storage : ''), { ...options, storage, memoryBytes });
+  return name === undefined ? { ...settings, sharedInProcess: false } : settings;
 };

@@ -1,4 +1,5 @@
 // Decodes the RESP3 that this package's own server writes.
+import { TextDecoder } from '../platform/builtins.js';
 
 /** An error reply, such as `WRONGTYPE Operation against a key holding the wrong kind of value`. */
 export class ReplyError extends Error {

@@ -1,4 +1,5 @@
 // Encodes commands in RESP.
+import { TextEncoder } from '../platform/builtins.js';
 import { TrilithError } from '../store/errors.js';
 
 /** An argument of a command. Strings are sent as UTF-8, and numbers in decimal. */

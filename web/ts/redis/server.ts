@@ -1,7 +1,8 @@
 // The server as applications use it.
+import { clearTimeout, setTimeout } from '../platform/timers.js';
 import { isStorageLoss, TrilithError } from '../store/errors.js';
+import { Opaque } from '../store/opaque.js';
 import type { Backend } from './backend.js';
-import { clearTimeout, setTimeout } from './clock.js';
 import { fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
 import { Connection, type ConnectOptions } from './connection.js';
 import { ReplyError, type BytesReply, type Reply } from './reply.js';
@@ -21,7 +22,7 @@ export type Listen = (backend: Backend, port: number) => Promise<Address>;
 const MAX_ADVANCE_MS = 100 * 366 * 24 * 3600 * 1000;
 
 /** A Redis server in this process, or one that the tabs of a site share. */
-export class Server {
+export class Server extends Opaque {
   /** Resolves once the server has closed, by `close` or `SHUTDOWN`. Rejects if it has failed. */
   readonly closed: Promise<void>;
   readonly #backend: Backend;
@@ -37,6 +38,7 @@ export class Server {
 
   /** @internal */
   constructor(backend: Backend, listen: Listen | undefined, closeTimeoutMs: number) {
+    super();
     this.#closeTimeoutMs = closeTimeoutMs;
     this.#backend = backend;
     this.#listen = listen;

@@ -1,5 +1,6 @@
 // A store that is reached by messages.
 import { HELD, WRITES, type Answer, type Args, type Backend, type Listener, type Method } from '../engine/calls.js';
+import { queueMicrotask } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 import { buffersOf, type Replies, type Request, type RequestId, type Requests } from './wire.js';
 

@@ -1,5 +1,6 @@
 // Answers the requests of one caller: a page, or another tab. Answers of one turn of the event loop go together.
 import { WRITES, type Backend, type Listener, type MaybePromise } from '../engine/calls.js';
+import { queueMicrotask } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 import { buffersOf, type Replies, type Reply, type Request } from './wire.js';
 

@@ -1,4 +1,5 @@
 // Starts a worker, for a store or for a Redis server.
+import { clearTimeout, setTimeout } from '../platform/timers.js';
 import type { EngineSettings } from '../store/options.js';
 
 /** The settings to send to a worker: the module's address is a string, resolved against the page's current one. */

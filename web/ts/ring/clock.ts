@@ -1,4 +1,5 @@
 // Lets a ring's time pass: on demand while somebody awaits an answer, or with the clock on the wall.
+import { sleep } from '../platform/timers.js';
 
 /** What the clock moves on. */
 export interface Clocked {
@@ -14,8 +15,6 @@ const TICK_MS_MAX = 100;
 const TICK_MS = 16;
 /** How long virtual time is moved on before the event loop has a turn, in milliseconds on the wall. */
 const SLICE_MS = 8;
-
-const turn = (): Promise<void> => new Promise((resolve) => setTimeout(resolve));
 
 export class Clock {
   readonly #ring: Clocked;
@@ -77,7 +76,7 @@ export class Clock {
 
   async #drive(): Promise<void> {
     // What else is asked within this turn is asked at the same moment.
-    await turn();
+    await sleep(0);
     let begun = performance.now();
     for (;;) {
       const { handed, awaited } = this.#ring.handOut();
@@ -88,7 +87,7 @@ export class Clock {
       }
       // Who has an answer may ask again before time goes on: runs are the same however fast the machine is.
       if (handed > 0 || performance.now() - begun > SLICE_MS) {
-        await turn();
+        await sleep(0);
         this.#onAdvance();
         begun = performance.now();
       }

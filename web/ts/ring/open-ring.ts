@@ -1,5 +1,6 @@
 // Opens rings: each in an instance of its own.
-import { instantiate, moduleOf, type WasmSource } from '../engine/instance.js';
+import { instantiate } from '../engine/instance.js';
+import { moduleOf, type ModuleLoader } from '../engine/module.js';
 import type { Ring as Inner } from '../wasm-ring/types.js';
 import { makeInstance, type Instance } from '../wasm-ring/instance.js';
 import { checkChoice, checkProperties } from '../store/arguments.js';
@@ -8,21 +9,18 @@ import { inIndexedDb, Keeper, type RingStorage } from './kept.js';
 import type { RingKeeping, RingOptions, RingSetup } from './options.js';
 import { Ring } from './ring.js';
 
-type Read = (address: string | URL) => Promise<Response | Uint8Array>;
-
 const SETUP = ['time', 'speed', 'wasm', 'onAdvance'];
 const OPTIONS = ['nodes', 'n', 'w', 'r', 'seed', 'sync', 'memoryBytes', 'memtableBytes', 'archive', 'storage', 'name', ...SETUP];
 
 const opened = async (
-  read: Read,
-  ours: WasmSource,
+  loader: ModuleLoader,
   setup: RingSetup,
   make: (instance: Instance) => Inner,
   storage?: RingStorage,
 ) => {
   checkProperties(setup, SETUP, 'options');
   checkChoice('time', setup.time, ['virtual', 'told', 'wall']);
-  const module = await moduleOf(setup.wasm ?? ours, read);
+  const module = await moduleOf(setup.wasm, loader);
   let ring: Ring | undefined;
   const { instance } = await instantiate(makeInstance, module, (message) => ring?.poison(message));
   const names = {
@@ -47,17 +45,17 @@ const storageOf = ({ storage = 'memory', name = 'ring' }: RingKeeping): RingStor
   throw new TrilithError('invalid', `storage must be ${choices}, got ${JSON.stringify(storage)}`);
 };
 
-export const ringOpener = (read: Read, ours: () => WasmSource) => ({
+export const ringOpener = (loader: ModuleLoader) => ({
   openRing: async (given: RingOptions & RingSetup & RingKeeping = {}): Promise<Ring> => {
     checkProperties(given, OPTIONS, 'options');
     const { time, speed, wasm, onAdvance, storage: place, name, ...options } = given;
     const storage = storageOf({ storage: place, name });
     const script = await storage?.load();
     const make = ({ Ring }: Instance): Inner => (script === undefined ? Ring.open(options) : Ring.replay(script));
-    return opened(read, ours(), { time, speed, wasm, onAdvance }, make, storage);
+    return opened(loader, { time, speed, wasm, onAdvance }, make, storage);
   },
   replayRing: (script: string, setup: RingSetup = {}): Promise<Ring> =>
-    opened(read, ours(), setup, (instance) => instance.Ring.replay(script)),
+    opened(loader, setup, (instance) => instance.Ring.replay(script)),
 });
 
 /** The type of `openRing`. */

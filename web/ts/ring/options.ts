@@ -1,5 +1,5 @@
 // What a ring is told, and what it tells. Facts are those of web/src/ring/mod.rs.
-import type { WasmSource } from '../engine/instance.js';
+import type { WasmSource } from '../engine/module.js';
 import type { RingStorage } from './kept.js';
 
 /** Configuration of a simulated cluster. */

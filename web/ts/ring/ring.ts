@@ -1,5 +1,7 @@
 // A whole cluster inside one page: real nodes, each with its own store, over a simulated network. It is the code of the
 // native node and of its simulator; this gives it promises, types and a clock.
+import { TextDecoder } from '../platform/builtins.js';
+import { Opaque } from '../store/opaque.js';
 import type { Ring as Inner } from '../wasm-ring/types.js';
 import { checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
@@ -55,7 +57,7 @@ const textOf = (reply: Reply): string => {
  * A simulated cluster, created by `openRing` or `replayRing`. Its nodes run the server's code, each with its own
  * store, on a simulated network, disk and clock. Nodes are numbered from 1.
  */
-export class Ring implements Disposable {
+export class Ring extends Opaque implements Disposable {
   readonly #inner: Inner;
   readonly #names: Names;
   readonly #clock: Clock;
@@ -67,6 +69,7 @@ export class Ring implements Disposable {
 
   /** @internal */
   constructor(inner: Inner, names: Names, setup: RingSetup, keeper?: Keeper) {
+    super();
     this.#inner = inner;
     this.#keeper = keeper;
     this.#names = names;

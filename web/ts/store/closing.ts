@@ -1,4 +1,5 @@
 // Closing that always ends, also where the storage, the worker or the tab that owns the store has stopped answering.
+import { clearInterval, setInterval } from '../platform/timers.js';
 import { TrilithError } from './errors.js';
 import type { Gathered } from './gather.js';
 

@@ -1,4 +1,6 @@
 // Values and keys as bytes.
+import { TextDecoder, TextEncoder } from '../platform/builtins.js';
+import { isBytes } from './bytes.js';
 import { TrilithError } from './errors.js';
 import { decodeValue } from './revive.js';
 import { encodeValue } from './values.js';
@@ -56,7 +58,7 @@ export class Text {
 export const keyBytes = (key: Key, text: Text): Uint8Array => {
   if (typeof key === 'string') return text.encode(key);
   // The `slice` of a Buffer does not copy.
-  if (key instanceof Uint8Array) return key.constructor === Uint8Array ? key : new Uint8Array(key.buffer, key.byteOffset, key.length);
+  if (isBytes(key)) return key.constructor === Uint8Array ? key : new Uint8Array(key.buffer, key.byteOffset, key.length);
   throw new TrilithError('invalid', `key must be a string or a Uint8Array, got ${typeof key}`);
 };
 
@@ -80,7 +82,7 @@ export const codecOf = <V>(codec: CodecName | Codec<V>, text: Text): StoreCodec<
     },
     bytes: {
       encode: (value) => {
-        if (value instanceof Uint8Array) return value;
+        if (isBytes(value)) return value;
         throw new TrilithError('invalid', `value must be a Uint8Array with values: "bytes", got ${typeof value}`);
       },
       decode: (bytes) => bytes,

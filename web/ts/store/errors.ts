@@ -40,6 +40,8 @@ export type ErrorCode =
  * - `deleted`: the database or directory was deleted while the store was open.
  * - `takeover`: another tab or worker opened the store, and the browser's locks did not prevent it.
  * - `memory`: there is not enough memory for another WebAssembly instance.
+ * - `module`: the WebAssembly module could not be loaded.
+ * - `policy`: the page's Content Security Policy forbids WebAssembly.
  * - `owner`: the tab that owned the store exited, a tab was frozen, or the engine restarted after a panic.
  */
 export type ErrorReason =
@@ -50,6 +52,8 @@ export type ErrorReason =
   | 'deleted'
   | 'takeover'
   | 'memory'
+  | 'module'
+  | 'policy'
   | 'owner';
 
 const CURES: Record<ErrorCode, string> = {
@@ -75,6 +79,8 @@ const REASON_CURES: Record<ErrorReason, string> = {
   deleted: 'its data is gone; close the store and open it again',
   takeover: 'close the store in this tab, or reload the page to use it here',
   memory: 'there is not enough memory for another store; close some stores, then retry',
+  module: 'set options.wasm to its location, or, if a bundler has left it out, add "trilith-embedded" to its export conditions',
+  policy: "add 'wasm-unsafe-eval' to script-src in the page's Content Security Policy",
   owner: 'the owning tab exited, a tab was frozen or the engine restarted; start the scan, snapshot, export or import again',
 };
 
@@ -94,6 +100,8 @@ export interface PlainError extends Omit<ErrorDetails, 'cause'> {
   message: string;
 }
 
+const BRAND = Symbol.for('trilith.error');
+
 /** The error type of this package. Calls can also reject with an abort reason or an error thrown by a codec. */
 export class TrilithError extends Error {
   override readonly name = 'TrilithError';
@@ -111,11 +119,17 @@ export class TrilithError extends Error {
   constructor(code: ErrorCode, what: string, details: ErrorDetails = {}) {
     const cure = details.reason === undefined ? CURES[code] : REASON_CURES[details.reason];
     super(what.endsWith(cure) ? what : `${what}; ${cure}`, details.cause === undefined ? {} : { cause: details.cause });
+    Object.defineProperty(this, BRAND, {});
     this.#what = what;
     this.code = code;
     this.reason = details.reason;
     this.object = details.object;
     this.offset = details.offset;
+  }
+
+  /** `instanceof` also accepts the errors of another copy of this package, which may run a shared store's engine. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    return this === TrilithError ? BRAND in Object(value) : Object.prototype.isPrototypeOf.call(this.prototype, value as object);
   }
 
   /** Converts any thrown value to a `TrilithError`. Errors without a known code become `failed`. */

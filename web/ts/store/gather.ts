@@ -1,6 +1,7 @@
 // What is issued within one turn of the event loop goes to the store as one call: writes as one write, and reads as one
 // getMany where each call is a message. Calls keep their order: whatever is of another kind sends what was gathered first.
 import { WRITES, type Answer, type Args, type Backend, type MaybePromise, type Method } from '../engine/calls.js';
+import { queueMicrotask } from '../platform/timers.js';
 import { isTrilithError, type TrilithError } from './errors.js';
 import { decodeValues, encodeKeys, joined } from './flat.js';
 

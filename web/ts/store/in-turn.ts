@@ -1,18 +1,19 @@
 // Writes whose values have to be read first, and the order of writes: what is issued behind such a one waits for it.
 import type { MaybePromise } from '../engine/calls.js';
+import { isBytes } from './bytes.js';
 import type { Change, Put } from './flat.js';
 
 /** A change whose value may still be on its way. */
 export type Coming = Exclude<Change, Put> | (Omit<Put, 'value'> & { value: Uint8Array | Promise<Uint8Array> });
 
-const isHere = (change: Coming): change is Change => change.type !== 'put' || change.value instanceof Uint8Array;
+const isHere = (change: Coming): change is Change => change.type !== 'put' || isBytes(change.value);
 
 /** The same with bytes of its own: the caller's may change while it waits. */
 const arrived = async (change: Coming): Promise<Change> => {
   if (change.type === 'clear') return { ...change, start: change.start.slice(), end: change.end?.slice() };
   const key = change.key.slice();
   if (change.type === 'delete') return { ...change, key };
-  const value = change.value instanceof Uint8Array ? change.value.slice() : change.value;
+  const value = isBytes(change.value) ? new Uint8Array(change.value) : change.value;
   return { ...change, key, value: await value };
 };
 

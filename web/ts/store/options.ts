@@ -1,5 +1,5 @@
 // What `open` is told.
-import type { WasmSource } from '../engine/instance.js';
+import type { WasmSource } from '../engine/module.js';
 import type { WebWorker } from '../platform/globals.js';
 import type { Abortable } from './abort.js';
 import type { Codec, CodecName } from './codec.js';
@@ -37,7 +37,10 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
    * `onNotice` is called. The function is called again when a frozen page resumes.
    */
   worker?: boolean | (() => WebWorker) | undefined;
-  /** Whether several tabs and workers can open the store at once. Defaults to `true`. IndexedDB and OPFS only. */
+  /**
+   * Whether the store can be open several times at once. In IndexedDB and OPFS, tabs and workers share it, and the
+   * default is `true`. In files and memory, the callers in one thread share it, and the default is `false`.
+   */
   shared?: boolean | undefined;
   /** Where to load the WebAssembly module from. Defaults to the file shipped with this package. */
   wasm?: WasmSource | undefined;
@@ -66,7 +69,9 @@ export interface EngineSettings {
   name: string;
   storage: StorageName;
   durability: Durability;
+  /** Between tabs and workers. */
   shared: boolean;
+  sharedInProcess: boolean;
   wasm: WasmSource | undefined;
   memoryBytes: number | undefined;
   memtableBytes: number | undefined;

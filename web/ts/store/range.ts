@@ -1,5 +1,6 @@
 // Which keys: a prefix, or bounds. As bytes a range begins with `start` and ends before `end`.
 import { checkProperties } from './arguments.js';
+import { isBytes } from './bytes.js';
 import { keyBytes, type Key, type Text } from './codec.js';
 import { TrilithError } from './errors.js';
 
@@ -25,7 +26,7 @@ export const RANGE_PROPERTIES = ['prefix', 'gt', 'gte', 'lt', 'lte'];
  * @throws {TrilithError} `invalid` for anything else, and for properties that are neither a range's nor among `options`
  */
 export const rangeIn = <T extends KeyRange>(given: Key | T, options: readonly string[]): Partial<T> => {
-  if (typeof given === 'string' || given instanceof Uint8Array) return { prefix: given } as Partial<T>;
+  if (typeof given === 'string' || isBytes(given)) return { prefix: given } as Partial<T>;
   checkProperties(given, [...RANGE_PROPERTIES, ...options], 'range');
   // An instance of a class may hide its fields, and would stand for all keys.
   const prototype: unknown = Object.getPrototypeOf(given);

@@ -5,6 +5,7 @@ import { checkChoice } from './arguments.js';
 import { decodePart, type Key } from './codec.js';
 import { TrilithError } from './errors.js';
 import { decodePage } from './flat.js';
+import { Opaque } from './opaque.js';
 import { byteRange, rangeIn, type KeyRange } from './range.js';
 import type { Context } from './reader.js';
 
@@ -33,7 +34,7 @@ const checkLimit = (limit: number): void => {
 };
 
 /** A cursor that is let go of when the walk ends, however it ends. */
-class Walk<V, K> implements AsyncIterableIterator<Entry<V, K> | K | V> {
+class Walk<V, K> extends Opaque implements AsyncIterableIterator<Entry<V, K> | K | V> {
   readonly #context: Context<V, K>;
   readonly #fields: Fields;
   readonly #signal: AbortSignal | undefined;
@@ -49,6 +50,7 @@ class Walk<V, K> implements AsyncIterableIterator<Entry<V, K> | K | V> {
   #waiting = 0;
 
   constructor(context: Context<V, K>, given: Key | ScanOptions, fields: Fields, snapshot: Handle | undefined) {
+    super();
     const options = rangeIn(given, ['reverse', 'limit', 'signal']);
     checkChoice('reverse', options.reverse, [true, false]);
     this.#context = context;

@@ -3,16 +3,18 @@ import type { Handle } from '../engine/calls.js';
 import { unlessAborted, type Abortable } from './abort.js';
 import { checkOptions } from './arguments.js';
 import type { Key } from './codec.js';
+import { Opaque } from './opaque.js';
 import { bytesOf, type Context } from './reader.js';
 import { release, scanEntries, scanKeys, scanValues, type Entry, type ScanOptions } from './scan.js';
 
 /** A read-only, point-in-time view of a store. It pins memory and files until it is closed. */
-export class Snapshot<V, K = string> implements AsyncDisposable {
+export class Snapshot<V, K = string> extends Opaque implements AsyncDisposable {
   readonly #context: Context<V, K>;
   readonly #handle: Handle;
 
   /** @internal */
   constructor(context: Context<V, K>, handle: Handle) {
+    super();
     this.#context = context;
     this.#handle = handle;
   }

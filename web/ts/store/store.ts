@@ -9,6 +9,7 @@ import { isStorageLoss, TrilithError } from './errors.js';
 import { decodeValues, encodeChanges, encodeKeys, type Put } from './flat.js';
 import type { Gathered } from './gather.js';
 import { InTurn, type Coming } from './in-turn.js';
+import { Opaque } from './opaque.js';
 import { byteRange, RANGE_PROPERTIES, rangeIn, type KeyRange } from './range.js';
 import { bytesOf, type Context } from './reader.js';
 import { scanEntries, scanKeys, scanValues, type Entry, type ScanOptions } from './scan.js';
@@ -60,7 +61,7 @@ export interface StoreParts<V, K> {
  * Writes take effect in the order they are issued, whether or not they are awaited. A read sees every write that
  * resolved before the read was issued; it may or may not see writes that are still pending.
  */
-export class Store<V, K = string> implements AsyncDisposable {
+export class Store<V, K = string> extends Opaque implements AsyncDisposable {
   /** Whether this store runs in a Web Worker or in the calling thread. In both cases another tab may own it. */
   readonly place: Place;
   readonly #context: Context<V, K> & { backend: Gathered };
@@ -78,6 +79,7 @@ export class Store<V, K = string> implements AsyncDisposable {
 
   /** @internal */
   constructor({ backend, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy }: StoreParts<V, K>) {
+    super();
     this.#context = { backend, codec, text, keyOf, newHandle: () => (this.#lastHandle += 1) };
     this.#watches = watches;
     this.#persist = persist;

@@ -1,17 +1,20 @@
 // A store as a file and back: RDB, as Redis has it.
 import type { Backend, Handle, ImportResult } from '../engine/calls.js';
 import { unlessAborted, type Abortable } from './abort.js';
+import { isBytes } from './bytes.js';
+import { Opaque } from './opaque.js';
 import { release } from './scan.js';
 
 /** The contents of an RDB file, whole or in chunks of any size. */
 export type ImportSource = AsyncIterable<Uint8Array> | Iterable<Uint8Array> | ReadableStream<Uint8Array> | Uint8Array | Blob;
 
 /** An RDB snapshot of a store, as an async iterable of chunks. Each iteration or stream starts a new export. */
-export class Export implements AsyncIterable<Uint8Array> {
+export class Export extends Opaque implements AsyncIterable<Uint8Array> {
   readonly #pieces: () => AsyncGenerator<Uint8Array>;
 
   /** @internal */
   constructor(backend: Backend, newHandle: () => Handle, { signal }: Abortable) {
+    super();
     this.#pieces = async function* pieces() {
       const handle = newHandle();
       try {
@@ -50,7 +53,7 @@ export class Export implements AsyncIterable<Uint8Array> {
 }
 
 async function* piecesOf(source: ImportSource): AsyncGenerator<Uint8Array> {
-  if (source instanceof Uint8Array) {
+  if (isBytes(source)) {
     yield source;
   } else if (Symbol.asyncIterator in source || Symbol.iterator in source) {
     yield* source as AsyncIterable<Uint8Array>;

@@ -6,6 +6,7 @@
 // older versions of this package refuse the form. In the text strings, finite numbers, booleans and null stand for
 // themselves, and everything else is a list that begins with a tag: see `Slot`. Objects are numbered in the order in which
 // they begin, so that a list ["ref", number] can name one that came before.
+import { isBytes } from './bytes.js';
 import { TrilithError } from './errors.js';
 import { joined } from './flat.js';
 
@@ -218,7 +219,7 @@ class Encoder {
 
 /** Blobs have to be waited for; everything else is as it was when this was called. */
 const read = async (parts: readonly (Uint8Array | Blob)[]): Promise<Uint8Array> => {
-  const copies = parts.map((part) => (part instanceof Uint8Array ? part.slice() : part));
+  const copies = parts.map((part) => (isBytes(part) ? part.slice() : part));
   try {
     return new Uint8Array(await new Blob(copies as BlobPart[]).arrayBuffer());
   } catch (cause) {
@@ -237,7 +238,7 @@ const encoded = (value: unknown, encode: (text: string) => Uint8Array): Uint8Arr
   header[0] = MARK;
   new DataView(header.buffer).setUint32(1, text.length, true);
   const parts = [header, text, ...encoder.parts];
-  return parts.every((part) => part instanceof Uint8Array) ? joined(parts) : read(parts);
+  return parts.every(isBytes) ? joined(parts) : read(parts);
 };
 
 /**

@@ -2,6 +2,7 @@
 import type { Listener } from '../engine/calls.js';
 import type { Abortable } from './abort.js';
 import { decodeChanges, type Change } from './flat.js';
+import { Opaque } from './opaque.js';
 import { overlap, startsWith, type ByteRange } from './range.js';
 
 /**
@@ -28,7 +29,7 @@ export interface WatchContext<V, K> {
 }
 
 /** A subscription to changes, created by `Store.watch()`. It ends when the store is closed. */
-export class Watch<V, K> implements AsyncIterableIterator<WatchEvent<V, K>>, AsyncDisposable {
+export class Watch<V, K> extends Opaque implements AsyncIterableIterator<WatchEvent<V, K>>, AsyncDisposable {
   /** Resolves when the subscription is active. From then on, changes made by any tab are reported. */
   readonly ready: Promise<void>;
   readonly #context: WatchContext<V, K>;
@@ -46,6 +47,7 @@ export class Watch<V, K> implements AsyncIterableIterator<WatchEvent<V, K>>, Asy
     onEnd: () => void,
     { signal }: Abortable,
   ) {
+    super();
     this.#context = context;
     this.#range = range;
     this.#onEnd = onEnd;

@@ -6,6 +6,7 @@
 //
 // The owner also announces the identity of its storage. If that storage is deleted, the next owner does not find it, and
 // leaves too. So every member learns of the deletion, and none continues with an empty store.
+import { clearInterval, setInterval, setTimeout } from '../platform/timers.js';
 import { TrilithError } from '../store/errors.js';
 
 export type Member = string;

@@ -4,6 +4,7 @@ import type { Answer, Args, Backend, Listener, MaybePromise, Method } from '../e
 import type { Engine } from '../engine/engine.js';
 import type { Ownership } from '../engine/ownership.js';
 import { Session } from '../engine/session.js';
+import { clearTimeout, setTimeout } from '../platform/timers.js';
 import { RemoteBackend } from '../remote/remote-backend.js';
 import { isStorageLoss, TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';

@@ -1,6 +1,6 @@
 // The host's end of one page's connections.
+import { queueMicrotask } from '../../platform/timers.js';
 import type { Backend, Link } from '../backend.js';
-import { queueMicrotask } from '../clock.js';
 import { ACK_BYTES, WINDOW_BYTES, type ClientFrame, type HostFrame, type Id } from './protocol.js';
 
 interface Stream {

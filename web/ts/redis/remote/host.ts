@@ -1,10 +1,10 @@
 // Runs an engine for the page that owns it and for that page's guests, in a worker or in the page itself.
 import type { Platform } from '../../platform/platform.js';
+import { clearTimeout, setTimeout } from '../../platform/timers.js';
 import { buffersOf } from '../../remote/wire.js';
 import { isStorageLoss, TrilithError } from '../../store/errors.js';
 import type { EngineSettings } from '../../store/options.js';
 import type { Member } from '../../tabs/election.js';
-import { clearTimeout, setTimeout } from '../clock.js';
 import { Engine } from '../engine.js';
 import { Dispatcher } from './dispatcher.js';
 import { channelOf, type ClientFrame, type FromHost, type Port, type ToGuest, type ToHost } from './protocol.js';

@@ -1,7 +1,7 @@
 // A page's end of its connections. It carries them over one transport, and holds requests back while there is none.
+import { elapsedMs, queueMicrotask } from '../../platform/timers.js';
 import { TrilithError } from '../../store/errors.js';
 import type { Link, LinkEvents } from '../backend.js';
-import { elapsedMs, queueMicrotask } from '../clock.js';
 import { ACK_BYTES, WINDOW_BYTES, type ClientFrame, type HostFrame, type Id } from './protocol.js';
 
 /** Another tab that was heard this recently is not pinged first, which saves consecutive calls a round trip. */

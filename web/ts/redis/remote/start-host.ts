@@ -1,11 +1,11 @@
 // The owner's handle on its host.
-import { moduleOf } from '../../engine/instance.js';
+import { moduleOf } from '../../engine/module.js';
+import { clearTimeout, setTimeout } from '../../platform/timers.js';
 import { started } from '../../remote/start-worker.js';
 import { buffersOf } from '../../remote/wire.js';
 import { TrilithError } from '../../store/errors.js';
 import { watchMember, type Member } from '../../tabs/election.js';
 import { serverNamesOf } from '../../tabs/protocol.js';
-import { clearTimeout, setTimeout } from '../clock.js';
 import type { Config } from '../create.js';
 import { runHost } from './host.js';
 import type { Multiplexer } from './multiplexer.js';
@@ -26,7 +26,7 @@ export interface HostHandle {
 const launch = async ({ platform, settings, onNotice }: Config, lifetime: AbortController): Promise<Port> => {
   const { signal } = lifetime;
   // A response cannot be sent to a worker.
-  const wasm = settings.wasm instanceof Response ? await moduleOf(settings.wasm, platform.read) : settings.wasm;
+  const wasm = settings.wasm instanceof Response ? await moduleOf(settings.wasm, platform) : settings.wasm;
   signal.throwIfAborted();
   const worker = platform.worker && (await started(platform.worker, settings.openTimeoutMs, signal));
   signal.throwIfAborted();
