@@ -173,8 +173,10 @@ build_package() {
 
 # In the package's profile, so that the engine is not compiled again.
 build_model() {
-  local builder=(--release --manifest-path web/build/Cargo.toml --target-dir target/web-build)
-  cargo run --quiet "${builder[@]}" -- tests/suites/web/dist/model --name model --package trilith-web-model
+  local builder=(--release --manifest-path web/build/Cargo.toml --target-dir target/web-build) step
+  for step in compile optimise; do
+    cargo run --quiet "${builder[@]}" -- "$step" tests/suites/web/dist/model --name model --package trilith-web-model
+  done
   cargo test --quiet "${builder[@]}"
   # Unlike `check`, this reuses the compiled dependencies.
   with_clippy build "${builder[@]}"
@@ -276,7 +278,7 @@ examples() {
 
 web_node() {
   cd tests/suites/web
-  node --test --test-reporter=tap package.test.mjs ring.test.mjs adapters/keyv.test.mjs redis/in-process.test.mjs
+  node --test --test-reporter=tap package.test.mjs ring.test.mjs sharing.test.mjs adapters/keyv.test.mjs redis/in-process.test.mjs redis/clients.test.mjs
 }
 
 # abstract-level's own suite. It reports thousands of assertions, which are not counted as tests.
@@ -286,10 +288,10 @@ web_level() {
   node --no-incremental-marking adapters/level.test.cjs files | sed '/^ok /d; s/^# //'
 }
 
-# Apps with bundlers, and the suites of stores that the package can replace: they are slow or install a lot.
+# Apps with more bundlers and test runners, and the suites of stores that the package can replace: they are slow or install a lot.
 web_suites() {
   cd tests/suites/web
-  TRILITH_LONG=1 node run.mjs bundlers
+  TRILITH_LONG=1 node run.mjs 'long tools'
   node adapters/keyv-suite.mjs
   node adapters/level.mjs
 }

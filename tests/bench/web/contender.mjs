@@ -36,6 +36,7 @@ const STARTS = {
   'server.call, memory': () => inProcess(),
   'server.call, directory': () => inProcess(data),
   'ioredis, npx trilith': () => overTcp('node_modules/.bin/trilith', '--data', data),
+  'trilith/ioredis': async () => pipelining(new (await import('trilith/ioredis')).Redis()),
   'ioredis-mock': async () => pipelining(new (await import('ioredis-mock')).default()),
   'ioredis, redis-server': () => overTcp('redis-server', '--bind', '127.0.0.1', '--dir', data, '--appendonly', 'yes'),
 };

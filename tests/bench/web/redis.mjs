@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import { gzipSync } from 'node:zlib';
 import { ROOT, run, withApp } from '../../suites/web/apps/app.mjs';
 
-const CONTENDERS = ['server.call, memory', 'server.call, directory', 'ioredis, npx trilith', 'ioredis-mock', 'ioredis, redis-server'];
+const CONTENDERS = ['server.call, memory', 'server.call, directory', 'ioredis, npx trilith', 'trilith/ioredis', 'ioredis-mock', 'ioredis, redis-server'];
 const ROUNDS = 5;
 
 const median = (values) => Math.round(values.sort((a, b) => a - b)[values.length >> 1]);

@@ -130,7 +130,7 @@ test('what a worker imports does not lead back to what starts it', () => {
     return reached;
   };
   const starters = readdirSync(dist, { recursive: true })
-    .filter((name) => name.endsWith('.js') && name !== 'inline.js')
+    .filter((name) => name.endsWith('.js') && name !== 'inline.js' && !name.startsWith('cjs'))
     .map((name) => new URL(name, dist))
     .flatMap((url) => [...textOf(url).matchAll(/new Worker\(new URL\('([^']+)'/g)].map(([, script]) => [url.href, new URL(script, url).href]));
   assert.equal(starters.length, 2);

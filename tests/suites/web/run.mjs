@@ -2,9 +2,11 @@
 import { readdir } from 'node:fs/promises';
 import { withBrowser, withFreezableBrowser, withFullBrowser, withNewBrowser } from './harness.mjs';
 import * as buildTests from './apps/build.mjs';
-import * as bundlerTests from './apps/bundlers.mjs';
+import { long as longBundlerTests, quick as bundlerTests } from './apps/bundlers.mjs';
+import * as nextTests from './apps/next.mjs';
 import * as appTests from './apps/plain.mjs';
 import * as readmeTests from './apps/readme.mjs';
+import { long as longRunnerTests, quick as runnerTests } from './apps/runners.mjs';
 import * as typeTests from './apps/types.mjs';
 import * as blockedTests from './browser/blocked.mjs';
 import * as faultTests from './browser/faults.mjs';
@@ -29,7 +31,7 @@ import { Skipped } from './skip.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
-const LIMIT_MS = 120_000;
+const LIMIT_MS = process.env.TRILITH_LONG ? 600_000 : 120_000;
 let passed = 0;
 let skipped = 0;
 const failures = [];
@@ -67,8 +69,10 @@ for (const [name, test] of Object.entries({ ...readmeTests, ...appTests })) awai
 for (const [name, test] of Object.entries(packedRedisTests)) await run(`redis: ${name}`, test);
 for (const [name, test] of Object.entries(typeTests)) await run(`types: ${name}`, test);
 for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}`, test);
-// Their installation takes long.
-if (process.env.TRILITH_LONG) for (const [name, test] of Object.entries(bundlerTests)) await run(`bundlers: ${name}`, test);
+for (const [name, test] of Object.entries({ ...bundlerTests, ...runnerTests })) await run(`tools: ${name}`, test);
+if (process.env.TRILITH_LONG) {
+  for (const [name, test] of Object.entries({ ...longBundlerTests, ...nextTests, ...longRunnerTests })) await run(`long tools: ${name}`, test);
+}
 
 // Each file of pages has a browser of its own, so that what a failed test leaves behind ends with it.
 const files = (await readdir(new URL('page/', import.meta.url))).filter((file) => file.endsWith('.test.js'));

@@ -1,10 +1,11 @@
 // Fresh apps, which install the package as it would be published.
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
+import { promisify, stripVTControlCharacters } from 'node:util';
 
 /** The repository. */
 export const ROOT = path.resolve(fileURLToPath(import.meta.url), '../../../../..');
@@ -27,6 +28,26 @@ export const run = async (cwd, program, ...given) => {
 const IN_TERMINAL = 'import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))';
 /** Runs a program in a pseudo-terminal, which Node cannot open by itself, and gives what that showed. */
 export const runInTerminal = (cwd, ...command) => run(cwd, 'python3', '-c', IN_TERMINAL, ...command);
+
+/** Gives `use` the URL that a server of the app prints. The server and its children end afterwards, or in five minutes. */
+export const withServer = async (cwd, args, use) => {
+  const server = spawn('timeout', ['--signal=KILL', '300', 'node', ...args], { cwd, env: QUIET, detached: true, stdio: ['ignore', 'pipe', 'inherit'] });
+  const exited = once(server, 'exit');
+  try {
+    let output = '';
+    const url = await new Promise((resolve, reject) => {
+      exited.then(() => reject(new Error(`the server has ended: ${output}`)), reject);
+      server.stdout.on('data', (chunk) => {
+        const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(stripVTControlCharacters((output += chunk))) ?? [];
+        if (found) resolve(`${found}/`);
+      });
+    });
+    return await use(url);
+  } finally {
+    if (server.exitCode === null && server.signalCode === null) process.kill(-server.pid, 'SIGKILL');
+    await exited;
+  }
+};
 
 const pack = async (folder) => {
   await run(WEB, 'npm', 'pack', '--pack-destination', folder);

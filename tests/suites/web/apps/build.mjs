@@ -12,10 +12,11 @@ const SOURCES = [
   ...['package.json', 'tsconfig.json', 'README.md', 'ts', 'build'].map((name) => `web/${name}`),
 ];
 
-/** Shell scripts. `cargo run ... -- OUT` copies the real glue, and writes its arguments in place of the module. */
+/** Shell scripts. `cargo run ... -- STEP OUT` copies the real glue, and writes its arguments in place of the module. */
 const TOOLS = {
   cargo: `[ "$1" = run ] || exit 0
 while [ "$1" != -- ]; do shift; done
+shift
 PATH=$REAL_PATH
 mkdir -p "$2" && cp "$REAL_WEB/$2/trilith.js" "$REAL_WEB/$2/trilith.d.ts" "$2" && echo "$*" >"$2/trilith_bg.wasm"`,
   rustc: 'echo "$COPY/libraries"',
@@ -54,9 +55,11 @@ export const packing_rebuilds_quick_and_outdated_stages_only = () =>
 
     await appendFile(at('engine/src/lib.rs'), '\n');
     assert.deepEqual(await stagesOfPack(), ['module 1']);
-    await rm(at('web/ts/keyv-node.ts'));
+    await writeFile(at('web/ts/extra.ts'), 'export {};\n');
     assert.deepEqual(await stagesOfPack(), ['TypeScript']);
-    await assert.rejects(stat(at('web/dist/keyv-node.js')));
+    await rm(at('web/ts/extra.ts'));
+    assert.deepEqual(await stagesOfPack(), ['TypeScript']);
+    await assert.rejects(stat(at('web/dist/extra.js')));
   });
 
 export const the_root_packs_the_same_code_and_shows_progress_when_redirected = () =>
@@ -80,3 +83,12 @@ export const missing_rust_fails_with_a_remedy = async () => {
   ];
   for (const [tools, message] of cases) await withCopy(tools, ({ sh }) => assert.rejects(sh('web', 'npm pack'), message));
 };
+
+export const an_installation_without_a_terminal_shows_progress = () =>
+  withCopy(TOOLS, async ({ at, sh }) => {
+    await mkdir(at('app'));
+    await writeFile(at('app/package.json'), '{}');
+    for (const name of ['cat', 'setsid']) await symlink((await run(at('.'), 'sh', '-c', `command -v ${name}`)).trim(), at(`bin/${name}`));
+    await sh('app', 'setsid --wait npm install --install-links --no-audit --no-fund .. 2>&1 | cat >output');
+    assert.deepEqual((await readFile(at('app/output'), 'utf8')).match(/compiling module 1 .*/g), ['compiling module 1 of 3, the simulated cluster']);
+  });

@@ -38,7 +38,8 @@ const installAndCheck = async (t, name, source) => {
 
   const installed = path.join(app, 'node_modules/trilith');
   const { exports } = JSON.parse(await readFile(path.join(installed, 'package.json'), 'utf8'));
-  const targets = Object.values(exports).flatMap((target) => (typeof target === 'string' ? target : Object.values(target)));
+  const targetsOf = (target) => (typeof target === 'string' ? [target] : Object.values(target).flatMap(targetsOf));
+  const targets = targetsOf(exports);
   for (const file of [...targets, 'README.md', 'dist/guide.md', 'dist/redis/guide.md', 'LICENSE-MIT', 'LICENSE-APACHE']) await stat(path.join(installed, file));
   for (const file of targets.filter((target) => target.endsWith('.wasm'))) {
     const bytes = await readFile(path.join(installed, file));

@@ -1,7 +1,9 @@
 // Apps as others make them: they install the packed package, keep something, are run again and find it. Those with a
 // bundler are in bundlers.mjs.
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import path from 'node:path';
+import { gzipSync } from 'node:zlib';
 import { withBrowser } from '../harness.mjs';
 import { ROOT, run, withApp } from './app.mjs';
 import { html, IN_NODE, IN_PAGE, servedFrom } from './counting.mjs';
@@ -30,3 +32,14 @@ export const the_other_entry_points_work_without_a_bundler = () =>
     const page = await browser.tab();
     assert.deepEqual(await page.evaluate(useOtherEntryPoints), ['value', 'PONG', 'string']);
   }, { published: path.join(ROOT, 'web/dist') });
+
+export const the_modules_are_within_their_download_budgets = () =>
+  withApp([], {}, async (folder) => {
+    const sizes = [];
+    for (const [directory, budget] of [['wasm', 303_309], ['wasm-redis', 1_100_000]]) {
+      const { length } = gzipSync(await readFile(`${folder}/node_modules/trilith/dist/${directory}/trilith_bg.wasm`), { level: 9 });
+      assert.ok(length <= budget, `${directory} has ${length} bytes with gzip`);
+      sizes.push(length);
+    }
+    return sizes.join(' and ');
+  });

@@ -42,9 +42,9 @@ const printedBy = (code) => {
   });
 };
 
-const PACKAGES = ['abstract-level@3.1.1', 'keyv@6.1.0', 'ioredis@6.0.0'];
+const PACKAGES = ['abstract-level@3.1.1', 'keyv@6.1.0', 'ioredis@6.0.0', 'redis@6.3.1'];
 /** These are made for Node or a bundler. */
-const NEEDS_NODE = /from '(?!trilith)|trilith\/level/;
+const NEEDS_NODE = /from '(?!trilith)|trilith\/(level|ioredis|node-redis)/;
 
 const inNode = async (folder, { code, line }) => {
   await writeFile(`${folder}/line-${line}.js`, code);
@@ -55,7 +55,7 @@ const inNode = async (folder, { code, line }) => {
 const importMap = async (folder) => {
   const { exports } = JSON.parse(await readFile(`${folder}/node_modules/trilith/package.json`, 'utf8'));
   const files = Object.entries(exports).filter(([, found]) => typeof found === 'object');
-  const at = ([entry, { browser, default: other }]) => [`trilith${entry.slice(1)}`, `/app/node_modules/trilith/${browser ?? other}`];
+  const at = ([entry, { default: file }]) => [`trilith${entry.slice(1)}`, `/app/node_modules/trilith/${file}`];
   return JSON.stringify({ imports: Object.fromEntries(files.map(at)) });
 };
 
@@ -85,7 +85,7 @@ const shownBy = async (browser, { code, line }) => {
 export const each_example_of_the_readme_does_what_it_says = () =>
   withApp(PACKAGES, {}, async (folder) => {
     const examples = await allExamples();
-    const scripts = examples.filter(({ language }) => language === 'js');
+    const scripts = examples.filter(({ language, place }) => language === 'js' && place !== 'runner');
     const pages = examples.filter(({ language }) => language === 'html');
     const forNode = scripts.filter(({ place }) => place !== 'page');
     const forPages = scripts.filter(({ place, code }) => place === 'page' || !NEEDS_NODE.test(code));

@@ -21,7 +21,7 @@ const compile = async (folder, options, files) => {
 };
 
 export const the_programs_import_every_entry = async () => {
-  const texts = await Promise.all(['entries', 'level'].map((name) => readFile(new URL(`types/${name}.ts`, import.meta.url), 'utf8')));
+  const texts = await Promise.all(['entries', 'level', 'clients'].map((name) => readFile(new URL(`types/${name}.ts`, import.meta.url), 'utf8')));
   const missing = Object.keys(exports).filter((entry) => exports[entry].types && !texts.join().includes(`'trilith${entry.slice(1)}'`));
   assert.deepEqual(missing, []);
 };
@@ -40,4 +40,18 @@ export const types_hold_with_abstract_level = () =>
     // abstract-level's own declarations need Node's, also in a page.
     await compile(folder, { ...PAGE, types: ['node'] }, ['level.ts', 'page.ts']);
     await compile(folder, NODE, ['level.ts', 'entries.ts', 'node.ts']);
+  });
+
+export const types_hold_with_the_redis_clients = () =>
+  withApp([pinned('@types/node'), pinned('ioredis'), pinned('redis')], {}, (folder) => compile(folder, NODE, ['clients.ts']));
+
+/** TypeScript 5 then ignores `exports`. With `node16`, it refuses to `require` the declarations of an ES module. */
+export const a_commonjs_program_compiles_and_runs = () =>
+  withApp(['typescript@5.9.3', ...['@types/node', 'abstract-level', 'ioredis'].map(pinned)], { 'package.json': '{}' }, async (folder) => {
+    await cp(new URL('types/commonjs.ts', import.meta.url), path.join(folder, 'main.ts'));
+    for (const module of ['commonjs', 'node16']) {
+      await run(folder, 'node', 'node_modules/typescript/bin/tsc', '--strict', '--target', 'es2022', '--module', module, '--esModuleInterop', 'main.ts');
+      // As in versions of Node before 20.19.
+      assert.equal(await run(folder, 'node', '--no-experimental-require-module', 'main.js'), 'a b c d e f g\n');
+    }
   });
