@@ -1,11 +1,11 @@
 // Stores in memory, in Node.
 import { destroyer, opener, type Destroy, type Open } from './open.js';
 import { nodeStore } from './platform/node-store.js';
-import type { Platform } from './platform/platform.js';
+import type { StorePlatform } from './platform/platform.js';
 
 export * from './api.js';
 
-const platform: Platform = { ...nodeStore, defaultStorage: () => 'memory', storages: ['memory'] };
+const platform: StorePlatform = { ...nodeStore, defaultStorage: () => 'memory', storages: ['memory'] };
 
 /** Opens a new in-memory store. Its data is discarded when it is closed. */
 export const open: Open = /* @__PURE__ */ opener(platform);

@@ -1,11 +1,12 @@
 // Stores in memory, for tests and caches: no worker and no storage.
 import { destroyer, opener, type Destroy, type Open } from './open.js';
+import { origin } from './platform/origin.js';
 import { realm } from './platform/realm.js';
-import type { Platform } from './platform/platform.js';
+import type { StorePlatform } from './platform/platform.js';
 
 export * from './api.js';
 
-const platform: Platform = { ...realm, defaultStorage: () => 'memory', storages: ['memory'] };
+const platform: StorePlatform = { ...realm, ...origin, defaultStorage: () => 'memory', storages: ['memory'] };
 
 /** Opens a new in-memory store. Its data is discarded when it is closed. */
 export const open: Open = /* @__PURE__ */ opener(platform);

@@ -2,7 +2,7 @@
 //
 //     Store (keys, values)  ->  Gathered (calls of one turn)  ->  a Backend:
 //       Session              the engine in this realm
-//       SharedStoreBackend   the same, shared with other stores of this realm
+//       SharedStoreBackend   the same, shared with other stores of this process
 //       RemoteBackend        the engine in a worker
 //       TabsBackend          in whichever tab or worker owns the store
 //       ResumableBackend     one of the last two, released while the page is frozen
@@ -11,11 +11,10 @@ import { Engine } from './engine/engine.js';
 import { moduleOf } from './engine/module.js';
 import { Ownership } from './engine/ownership.js';
 import { ownSession } from './engine/session.js';
-import { settingsOf, sharedNameOf, storeOptionsOf } from './engine/settings.js';
-import type { Platform } from './platform/platform.js';
+import { settingsOf, storeOptionsOf } from './engine/settings.js';
+import type { Platform, StorePlatform } from './platform/platform.js';
 import { inWorker } from './remote/in-worker.js';
 import { forWorker } from './remote/start-worker.js';
-import { SharedStoreBackend } from './sharing/store.js';
 import { unlessAborted } from './store/abort.js';
 import { codecOf, Text } from './store/codec.js';
 import { TrilithError } from './store/errors.js';
@@ -94,14 +93,14 @@ export const openEngine = async (platform: Platform, settings: EngineSettings): 
 export const openHere = async (platform: Platform, settings: EngineSettings, watches: Listening, signal?: AbortSignal): Promise<Backend> => {
   const engine = (identity?: string): Promise<Engine> => openEngine(platform, { ...settings, identity });
   if (settings.shared && canShare()) return TabsBackend.open(settings, engine, watches, signal);
-  if (settings.sharedInProcess) return SharedStoreBackend.open(sharedNameOf(platform, settings), settings.durability, engine, watches);
+  if (settings.sharedInProcess && platform.shareStore) return platform.shareStore(settings, engine, watches);
   return ownSession(await engine(), watches);
 };
 
 type Listening = Parameters<typeof ownSession>[1];
 
 export const opener =
-  (platform: Platform): Open =>
+  (platform: StorePlatform): Open =>
   async <V, F extends KeyForm>(name: string, options: OpenOptions<V, F> = {}): Promise<Store<V, KeyOf<F>>> => {
     const settings = settingsOf(platform, name, options as AnyOptions);
     const { signal, keys = 'string', closeTimeoutMs = CLOSE_TIMEOUT_MS } = options;
@@ -125,7 +124,7 @@ export const opener =
   };
 
 /** What deletes the store that the settings name now: the working directory may change later. */
-const destructionOf = (platform: Platform, settings: EngineSettings): (() => Promise<void>) => {
+const destructionOf = (platform: StorePlatform, settings: EngineSettings): (() => Promise<void>) => {
   const name = platform.resolve(settings.name);
   return async () => {
     try {
@@ -137,7 +136,7 @@ const destructionOf = (platform: Platform, settings: EngineSettings): (() => Pro
 };
 
 export const destroyer =
-  (platform: Platform): Destroy =>
+  (platform: StorePlatform): Destroy =>
   async <V, F extends KeyForm>(name: string, options: OpenOptions<V, F> = {}): Promise<void> => {
     const destroy = destructionOf(platform, settingsOf(platform, name, options as AnyOptions));
     options.signal?.throwIfAborted();

@@ -63,7 +63,7 @@ impl Server {
     /// Returns the number of clients that wait in a blocking command.
     #[wasm_bindgen(js_name = countBlockedClients)]
     pub fn count_blocked_clients(&self) -> usize {
-        self.shared.hub.clients.blocked_count() as usize
+        self.shared.hub.clients.blocked_count()
     }
 
     /// Replaces the password of the default user.

@@ -1,5 +1,4 @@
 // The in-memory servers behind `trilith/ioredis` and `trilith/node-redis`: one for each address that a client is given.
-import { sharedNameOf } from '../engine/settings.js';
 import { Connection } from '../redis/connection.js';
 import { Engine } from '../redis/engine.js';
 import { nodeServer } from '../redis/node.js';
@@ -38,8 +37,7 @@ export class InProcessServer {
   private constructor(name: string) {
     const settings = serverSettingsOf(nodeServer, name, { storage: 'memory' });
     const open = (): Promise<Engine> => Engine.open(nodeServer, settings);
-    this.#running = SharedServerBackend.open(sharedNameOf(nodeServer, settings), settings.durability, open)
-      .then((backend) => ({ backend, keepAlive: new KeepAlive(backend) }));
+    this.#running = SharedServerBackend.open(settings, open).then((backend) => ({ backend, keepAlive: new KeepAlive(backend) }));
     const forget = (): boolean => servers.delete(name);
     this.#running.then(({ backend }) => backend.closed).then(forget, forget);
   }

@@ -29,10 +29,6 @@ export const settingsOf = (platform: Platform, name: string, options: OpenOption
   return { name, storage, durability, shared, sharedInProcess, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
 };
 
-/** The name under which an engine is shared within a process. */
-export const sharedNameOf = (platform: Platform, { name, storage }: EngineSettings): string =>
-  `${storage} ${storage === 'memory' ? name : platform.canonicalize(name)}`;
-
 const defined = <T extends object>(options: T): { [P in keyof T]?: Exclude<T[P], undefined> } =>
   Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
 

@@ -1,6 +1,7 @@
 // Browsers, and whatever is like them.
 import { storeWorker } from '../assets/store-worker.js';
-import type { Platform } from './platform.js';
+import { origin } from './origin.js';
+import type { StorePlatform } from './platform.js';
 import { realm } from './realm.js';
 
-export const browser: Platform = { ...realm, worker: storeWorker };
+export const browser: StorePlatform = { ...realm, ...origin, worker: storeWorker };

@@ -1,7 +1,6 @@
 // What a page has, whether or not this package's files lie beside it.
 import { readUrl } from '../engine/module.js';
 import { OpfsFiles } from '../host/opfs.js';
-import { destroyInOrigin } from '../host/origin-destroy.js';
 import type { Platform } from './platform.js';
 
 export const page: Omit<Platform, 'wasm' | 'worker'> = {
@@ -16,13 +15,5 @@ export const page: Omit<Platform, 'wasm' | 'worker'> = {
   storages: ['indexeddb', 'opfs', 'memory'],
   files: ({ name }, ownership) => new OpfsFiles(name, ownership),
   resolve: (name) => name,
-  canonicalize: (name) => name,
-  destroy: destroyInOrigin,
   read: readUrl,
-  persist: async () => {
-    if (typeof navigator === 'undefined' || !('storage' in navigator)) return false;
-    // Workers may look, and not ask.
-    const { storage } = navigator;
-    return typeof storage.persist === 'function' ? storage.persist() : storage.persisted();
-  },
 };

@@ -1,7 +1,5 @@
 // The part of `createServer` that is the same on every platform.
-import { sharedNameOf } from '../engine/settings.js';
 import type { Platform } from '../platform/platform.js';
-import { SharedServerBackend } from '../sharing/server.js';
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import type { Backend } from './backend.js';
@@ -33,28 +31,20 @@ const configOf = (platform: Platform, name: string | undefined, options: ServerO
   };
 };
 
-type OpenBackend = (config: Config) => Promise<Backend>;
-
-const start = async (config: Config, open: OpenBackend, listen: Listen | undefined): Promise<Server> => {
-  const { platform, settings, closeTimeoutMs } = config;
-  if (!settings.sharedInProcess) return new Server(await open(config), listen, closeTimeoutMs);
-  const shared = await SharedServerBackend.open(sharedNameOf(platform, settings), settings.durability, () => open(config));
-  return new Server(shared, listen && ((_, port) => shared.listen(listen, port)), closeTimeoutMs);
-};
-
 export const create = async (
   platform: Platform,
   name: string | undefined,
   options: ServerOptions,
-  open: OpenBackend,
+  open: (config: Config) => Promise<Backend>,
   listen?: Listen,
 ): Promise<Server> => {
   const config = configOf(platform, name, options);
   const { signal } = options;
   signal?.throwIfAborted();
-  const server = await start(config, open, listen).catch((error: unknown) => {
+  const backend = await open(config).catch((error: unknown) => {
     throw TrilithError.from(error);
   });
+  const server = new Server(backend, listen, config.closeTimeoutMs);
   if (signal?.aborted) await server.close();
   signal?.throwIfAborted();
   return server;

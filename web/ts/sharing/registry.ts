@@ -1,4 +1,4 @@
-// Reference-counted resources that are shared by name within a process (in a browser, within a page or worker).
+// Reference-counted resources that are shared by name within a process.
 //
 // The registry is a property of the global object, so that it survives hot reloading and serves all copies of the package.
 // Those may be of different versions: change `REGISTRY` with any incompatible change to an entry or its resources.

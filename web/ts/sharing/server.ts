@@ -2,7 +2,8 @@
 import type { Backend, Link, LinkEvents, Peer } from '../redis/backend.js';
 import type { Address, Listen } from '../redis/server.js';
 import { TrilithError } from '../store/errors.js';
-import type { Durability } from '../store/options.js';
+import type { Durability, EngineSettings } from '../store/options.js';
+import { sharedNameOf } from './name.js';
 import { Reference, type Resource } from './registry.js';
 
 /** The registered resource. It owns the listeners, so that a reloaded module can listen on the same port again. */
@@ -55,8 +56,9 @@ export class SharedServerBackend implements Backend {
     this.closed.finally(() => reference.release()).catch(() => {});
   }
 
-  static async open(name: string, durability: Durability, openBackend: () => Promise<Backend>): Promise<SharedServerBackend> {
-    const reference = await Reference.acquire(`server ${name}`, async () => new SharedServer(await openBackend(), durability));
+  static async open(settings: EngineSettings, openBackend: () => Promise<Backend>): Promise<SharedServerBackend> {
+    const { durability } = settings;
+    const reference = await Reference.acquire(`server ${sharedNameOf(settings)}`, async () => new SharedServer(await openBackend(), durability));
     const actual = reference.resource.durability;
     if (actual === durability) return new SharedServerBackend(reference);
     await reference.release();

@@ -3,7 +3,8 @@ import type { Answer, Args, Backend, Listener, MaybePromise, Method } from '../e
 import type { Engine } from '../engine/engine.js';
 import { Session } from '../engine/session.js';
 import type { TrilithError } from '../store/errors.js';
-import type { Durability } from '../store/options.js';
+import type { Durability, EngineSettings } from '../store/options.js';
+import { sharedNameOf } from './name.js';
 import { Reference, type Resource } from './registry.js';
 
 /** The registered resource. Other copies of the package use only its methods. */
@@ -54,8 +55,9 @@ export class SharedStoreBackend implements Backend {
     this.#session = session;
   }
 
-  static async open(name: string, durability: Durability, openEngine: () => Promise<Engine>, listener: Listener): Promise<Backend> {
-    const reference = await Reference.acquire(`store ${name}`, async () => new SharedEngine(await openEngine(), durability));
+  static async open(settings: EngineSettings, openEngine: () => Promise<Engine>, listener: Listener): Promise<Backend> {
+    const { durability } = settings;
+    const reference = await Reference.acquire(`store ${sharedNameOf(settings)}`, async () => new SharedEngine(await openEngine(), durability));
     return new SharedStoreBackend(reference, reference.resource.connect(listener, durability));
   }
 

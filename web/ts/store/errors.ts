@@ -79,8 +79,8 @@ const REASON_CURES: Record<ErrorReason, string> = {
   deleted: 'its data is gone; close the store and open it again',
   takeover: 'close the store in this tab, or reload the page to use it here',
   memory: 'there is not enough memory for another store; close some stores, then retry',
-  module: 'set options.wasm to its location, or, if a bundler has left it out, add "trilith-embedded" to its export conditions',
-  policy: "add 'wasm-unsafe-eval' to script-src in the page's Content Security Policy",
+  module: 'set options.wasm, or add "trilith-embedded" to the export conditions of your bundler',
+  policy: "add 'wasm-unsafe-eval' to script-src",
   owner: 'the owning tab exited, a tab was frozen or the engine restarted; start the scan, snapshot, export or import again',
 };
 

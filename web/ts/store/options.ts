@@ -39,7 +39,7 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
   worker?: boolean | (() => WebWorker) | undefined;
   /**
    * Whether the store can be open several times at once. In IndexedDB and OPFS, tabs and workers share it, and the
-   * default is `true`. In files and memory, the callers in one thread share it, and the default is `false`.
+   * default is `true`. In Node, the callers in one thread share it, and the default is `false`.
    */
   shared?: boolean | undefined;
   /** Where to load the WebAssembly module from. Defaults to the file shipped with this package. */

@@ -93,7 +93,7 @@ const errorsNameTheRemedy = () =>
       }, { app: `${folder}/dist` });
     };
     // A bundler that passes for one that copies files.
-    assert.match(await titleWith(POLICY, '--conditions=production'), /HTTP status 404.*add "trilith-embedded" to its export conditions$/);
+    assert.match(await titleWith(POLICY, '--conditions=production'), /HTTP status 404.*add "trilith-embedded" to the export conditions/);
     assert.equal(await titleWith(POLICY, '--conditions=production,trilith-embedded'), 'worker');
     assert.match(await titleWith("default-src 'self'; worker-src blob:"), /add 'wasm-unsafe-eval' to script-src/);
     assert.equal(await titleWith("script-src 'self' 'wasm-unsafe-eval'"), 'here');
