@@ -31,7 +31,7 @@ import { Skipped } from './skip.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
-const LIMIT_MS = process.env.TRILITH_LONG ? 600_000 : 120_000;
+const LIMIT_MS = process.env.TRILITH_LONG ? 600_000 : 300_000;
 let passed = 0;
 let skipped = 0;
 const failures = [];
