@@ -48,7 +48,8 @@ FULL=(
 
   "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security object_storage"
   "processes/s3       timed  1800 s3,+openssl             build/server               process_tests object_storage::"
-  "web/browser        timed  2700 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
+  "web/browser        timed  1800 chromium                build/model,build/server   cd tests/suites/web && node run.mjs"
+  "web/tools          timed  1800 chromium                build/model                cd tests/suites/web && node run.mjs tools:"
   "www/browser        timed  1800 chromium,redis,s3       build/demo,build/server    cd tests/suites/www && node run.mjs"
   "redis-suite        timed   900 -                       build/server               tests/suites/redis/run target/debug/trilith"
   "redis-follower     timed   900 -                       build/server               tests/suites/redis/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"

@@ -31,24 +31,26 @@ import { Skipped } from './skip.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
-const LIMIT_MS = process.env.TRILITH_LONG ? 600_000 : 300_000;
+const LIMIT_MS = 120_000;
+/** These tests install and run whole tools. */
+const TOOL_LIMIT_MS = 600_000;
 let passed = 0;
 let skipped = 0;
 const failures = [];
 
-const limited = (promise) => {
+const limited = (promise, limitMs) => {
   let timer;
   const limit = new Promise((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`not done after ${LIMIT_MS} ms`)), LIMIT_MS);
+    timer = setTimeout(() => reject(new Error(`not done after ${limitMs} ms`)), limitMs);
   });
   return Promise.race([promise, limit]).finally(() => clearTimeout(timer));
 };
 
-const run = async (name, test) => {
+const run = async (name, test, limitMs = LIMIT_MS) => {
   if (!wanted(name)) return;
   const begun = performance.now();
   try {
-    const said = await limited(test());
+    const said = await limited(test(), limitMs);
     if (said instanceof Skipped) {
       console.log(`SKIPPED ${name}: ${said.why}`);
       skipped += 1;
@@ -69,9 +71,12 @@ for (const [name, test] of Object.entries({ ...readmeTests, ...appTests })) awai
 for (const [name, test] of Object.entries(packedRedisTests)) await run(`redis: ${name}`, test);
 for (const [name, test] of Object.entries(typeTests)) await run(`types: ${name}`, test);
 for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}`, test);
-for (const [name, test] of Object.entries({ ...bundlerTests, ...runnerTests })) await run(`tools: ${name}`, test);
+// Only on request, as they have a step of their own.
+if (words.length > 0) {
+  for (const [name, test] of Object.entries({ ...bundlerTests, ...runnerTests })) await run(`tools: ${name}`, test, TOOL_LIMIT_MS);
+}
 if (process.env.TRILITH_LONG) {
-  for (const [name, test] of Object.entries({ ...longBundlerTests, ...nextTests, ...longRunnerTests })) await run(`long tools: ${name}`, test);
+  for (const [name, test] of Object.entries({ ...longBundlerTests, ...nextTests, ...longRunnerTests })) await run(`long tools: ${name}`, test, TOOL_LIMIT_MS);
 }
 
 // Each file of pages has a browser of its own, so that what a failed test leaves behind ends with it.
